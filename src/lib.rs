@@ -1,16 +1,14 @@
 #![doc = include_str!("ARCHITECTURE.md")]
 
-// `failpoint!` marks a point at which tests can inject a failure. Without the feature `failpoints`,
-// the macro does nothing.
-#[macro_use(failpoint)]
-extern crate support;
-
+pub use ::node::failpoint;
 #[cfg(feature = "fuzz")]
 pub use base::fuzz;
 pub use base::{codec, lifecycle, limits, model, netns, proxy, seal, telemetry, time};
-pub use discovery::{agent, container_dns, dns, docker};
 pub use server::{replica, store, watch};
-pub use {access, acl, compose, overlay};
+pub use {
+    access, acl, agent, cli, compose, config, container_dns, dns, docker, gossip, memory, overlay,
+    plugin_proxy,
+};
 
 /// The crate `client`, with the connections to servers that this program uses.
 pub mod client {
@@ -20,12 +18,17 @@ pub mod client {
     pub type Remote = client::Remote<server::replica::ServerClient>;
 }
 
-pub mod cli;
-pub mod config;
-pub mod failpoint;
-pub mod gossip;
-pub mod http;
-pub mod memory;
-pub mod node;
-pub mod plugin_proxy;
-mod snapshot;
+/// The HTTP API: the crate `http-api`, with the listeners of `http-server`.
+pub mod http {
+    pub use http_api::*;
+    pub use http_server::{Listener, TlsListener};
+}
+
+/// Builds a node from the other modules, runs it, and stops it.
+pub mod node {
+    pub use node::{
+        NodeError, RaftServer, RecoverMode, RecoverOptions, RecoveryReport, RemoveNetworksError,
+        close_kept_ports, find_admin_socket, primary_gossip_key, recover, remove_networks, run,
+        validate,
+    };
+}

@@ -8,9 +8,9 @@ fn main() -> ExitCode {
     let args: Result<Vec<String>, OsString> =
         std::env::args_os().map(OsString::into_string).collect();
     match args {
-        Ok(args) => portolan::cli::run(&args, |config| {
-            portolan::node::run(config, args.get(2..).unwrap_or_default())
-        }),
+        Ok(args) => {
+            cli::run(&args, |config| portolan::node::run(config, args.get(2..).unwrap_or_default()))
+        }
         // Don't replace the invalid bytes, because two different names could then become the same
         // name.
         Err(arg) => {

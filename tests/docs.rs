@@ -23,7 +23,7 @@ fn is_current(page: &str, generated: &str) {
 
 #[test]
 fn the_page_of_options_is_current() {
-    let reference = portolan::config::reference();
+    let reference = config::reference();
     let (_title, rest) = reference.split_once('\n').expect("the reference has a title");
     is_current("configuration.md", rest);
 }
@@ -47,17 +47,17 @@ fn the_page_of_endpoints_is_current() {
 
 #[test]
 fn the_page_of_commands_is_current() {
-    is_current("commands.md", &portolan::cli::reference());
+    is_current("commands.md", &cli::reference());
 }
 
 #[test]
 fn the_flags_of_etcd_are_current() {
-    is_current("etcd-command.md", &portolan::cli::etcd_reference());
+    is_current("etcd-command.md", &cli::etcd_reference());
 }
 
 #[test]
 fn the_keys_of_zookeeper_are_current() {
-    is_current("zookeeper-command.md", &portolan::cli::zookeeper_reference());
+    is_current("zookeeper-command.md", &cli::zookeeper_reference());
 }
 
 #[test]

@@ -268,8 +268,8 @@ async fn acl_record(http: &Http, path: &str) -> Value {
     let mut record = sorted_response(http, path).await;
     record["Hash"] = Value::Null;
     for time in ["CreateTime", "ExpirationTime"] {
-        let parsed = record[time].as_str().map(chrono::DateTime::parse_from_rfc3339);
-        record[time] = parsed.map(|it| it.expect("the time is valid").timestamp().max(0)).into();
+        let parsed = record[time].as_str().map(base::rfc3339::parse);
+        record[time] = parsed.map(|it| it.expect("the time is valid") / 1000).into();
     }
     record
 }

@@ -1,10 +1,11 @@
 //! The file with a host's key and certificate. Only the agent's user can read it.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::io::{self, ErrorKind, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use base::atomic_file::AtomicFile;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use client::{Role, Secret};
@@ -88,13 +89,7 @@ impl Saved {
     /// Replaces the file. A crash leaves the old one or the new one.
     pub(super) fn write(&self, data_dir: &Path) -> io::Result<()> {
         let path = data_dir.join(IDENTITY_FILE);
-        let new = path.with_extension("new");
-        drop(fs::remove_file(&new)); // left behind by a crash
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        File::open(data_dir)?.sync_all()
+        AtomicFile::new(&path).private().write(serde_json::to_vec_pretty(self)?)
     }
 
     /// The certificates of the authority and of the host; `None` until the host is a member. What is not

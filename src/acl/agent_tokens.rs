@@ -1,11 +1,10 @@
 //! The tokens that an agent has for itself, and the file that keeps them across restarts.
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use base::atomic_file::AtomicFile;
 use client::Secret;
 use serde::{Deserialize, Serialize};
 
@@ -74,12 +73,6 @@ impl Saved {
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        std::fs::rename(new, path)?;
-        path.parent().map_or(Ok(()), |folder| std::fs::File::open(folder)?.sync_all())
+        AtomicFile::new(path).private().write(serde_json::to_vec(self)?)
     }
 }

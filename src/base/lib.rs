@@ -2,9 +2,13 @@
 //!
 //! Start reading at [`model`], which has the commands, queries and answers.
 
+pub mod admin_socket;
+pub mod atomic_file;
 pub mod config_error;
+pub mod container_naming;
 pub mod encoding;
 pub mod environment;
+pub mod full_disk;
 pub mod go_format;
 pub mod go_json;
 pub mod hcl;
@@ -16,6 +20,7 @@ pub mod netlink;
 pub mod netns;
 pub mod nftables;
 pub mod proxy;
+pub mod rfc3339;
 pub mod seal;
 pub mod sockets;
 pub mod space;

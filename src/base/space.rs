@@ -13,7 +13,7 @@ use parking_lot::MappedRwLockReadGuard;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::model::{ClusterTime, Space, SpaceRow, Unavailable};
+use crate::model::{ClusterTime, Space, SpaceRefusal, SpaceRow, Unavailable};
 
 /// The name of a row and its new value. `None` deletes the row.
 pub type RowChange = (Bytes, Option<Bytes>);
@@ -103,4 +103,18 @@ pub trait Replicated<M>: Send + Sync {
 
     /// Cluster time. On a follower it is up to a second behind.
     fn now(&self) -> ClusterTime;
+}
+
+/// All keyspaces of a server, for backups.
+pub trait Keyspaces: Sync {
+    /// The keyspace whose machine is `M`.
+    fn keyspace<M: Machine>(&self) -> impl Replicated<M>;
+
+    /// Replaces a keyspace with these rows, at once or not at all. They must be in the order of their names. Without
+    /// `overwrite`, a keyspace that has data is refused.
+    fn restore_keyspace<M: Machine>(
+        &self,
+        rows: impl Iterator<Item = SpaceRow> + Send,
+        overwrite: bool,
+    ) -> impl Future<Output = Result<Result<(), SpaceRefusal>, Unavailable>> + Send;
 }

@@ -5,7 +5,7 @@
 //! 1. `locate` finds the files, the variables and the project's name.
 //! 2. `syntax` reads YAML into a `tree` in which each value keeps its file and line.
 //! 3. `assemble` interpolates the trees, resolves `include` and `extends`, and merges them.
-//! 4. `decode` turns the result into the types of `model`. An unknown key is an error.
+//! 4. `decode` turns the result into the types of `schema`. An unknown key is an error.
 //! 5. `complete` adds what the keys imply, selects the profiles and reads each `env_file`.
 //! 6. `check` verifies that the parts fit together.
 //!
@@ -26,9 +26,9 @@ mod keys;
 pub mod limits;
 mod load;
 mod locate;
-mod model;
 mod options;
 mod print;
+mod schema;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,7 @@ mod uninterpolated;
 pub use error::Error;
 pub use keys::{Key, keys};
 pub use load::{load, load_outline, project_name};
-pub use model::*;
 pub use options::Options;
 pub use print::{PrintError, to_yaml};
+pub use schema::*;
 pub use uninterpolated::{Uninterpolated, Variable};

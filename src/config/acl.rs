@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use acl::{AgentToken, DownPolicy, Settings};
+use base::limits::TOKEN_BYTES_MAX;
 use client::Secret;
 
 use super::layer::{ConfigError, Layer};
-use crate::limits::TOKEN_BYTES_MAX;
 
 /// Source: Consul.
 const TOKEN_TTL: Duration = Duration::from_secs(30);

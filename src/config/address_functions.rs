@@ -5,8 +5,9 @@
 use std::cmp::Ordering;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use base::model::compile_go_regex;
+
 use super::interfaces::{HostAddress, Network, holds, network, number, width};
-use crate::model::compile_go_regex;
 
 /// Maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;

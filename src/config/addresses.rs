@@ -146,7 +146,7 @@ pub(super) fn parse_ip(key: &str, text: &str) -> Result<IpAddr, ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Config, String> {
         let args = ["-data-dir=/x", "-node=n", "-hcl", hcl].map(str::to_owned);

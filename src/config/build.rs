@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base::config_error::Mistake;
 use base::environment::host_name;
+use base::limits::CHECK_OUTPUT_BYTES_MAX;
 use uuid::Uuid;
 
 use super::acl::read_acl;
@@ -31,7 +32,6 @@ use super::values::{
 use super::wan::{read_datacenter, read_wan};
 use super::watches::read_watches;
 use super::zookeeper::read_zookeeper;
-use crate::limits::CHECK_OUTPUT_BYTES_MAX;
 
 /// Maximum length of a node name that can be found through DNS, in bytes. A DNS label can't be
 /// longer.
@@ -355,9 +355,10 @@ fn count_or_default(layer: &Layer, key: &str) -> u64 {
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
+    use base::limits;
+
     use super::super::dns::Soa;
     use super::*;
-    use crate::limits;
 
     fn load(hcl: &str) -> Result<Config, ConfigError> {
         let args = ["-data-dir=/x", "-node=n", "-hcl", hcl].map(str::to_owned);

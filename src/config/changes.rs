@@ -6,11 +6,15 @@ use super::options::{Kind, OPTIONS, Setting, Support};
 
 /// The value of each option, or its default.
 #[derive(Debug)]
-pub(crate) struct OptionValues(Layer);
+pub struct OptionValues(Layer);
 
 impl OptionValues {
     /// Reads the flags and files that the arguments after `agent` describe.
-    pub(crate) fn read(args: &[String]) -> Result<Self, ConfigError> {
+    ///
+    /// # Errors
+    ///
+    /// If the configuration is invalid.
+    pub fn read(args: &[String]) -> Result<Self, ConfigError> {
         let sources = Sources::read(args)?;
         let mut values = Layer::defaults();
         if sources.dev {
@@ -22,7 +26,7 @@ impl OptionValues {
 
     /// The keys of the options that have another value in `newer`, and that are only read at the
     /// start.
-    pub(crate) fn changes_beyond_reload(&self, newer: &Self) -> Vec<&'static str> {
+    pub fn changes_beyond_reload(&self, newer: &Self) -> Vec<&'static str> {
         let fixed = OPTIONS.iter().filter(|it| it.support == Support::Used && !it.reloadable);
         fixed.filter(|setting| !self.is_same(newer, setting)).map(|setting| setting.key).collect()
     }

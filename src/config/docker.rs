@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use discovery::docker::ContainerNaming;
+pub use base::container_naming::ContainerNaming;
 
 use super::layer::{ConfigError, Layer};
 

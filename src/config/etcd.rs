@@ -99,7 +99,7 @@ fn read_hosts(layer: &Layer) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Option<Box<EtcdOptions>>, String> {
         let args = ["-dev", "-etcd-port=2379", "-hcl", hcl].map(str::to_owned);

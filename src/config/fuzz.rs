@@ -1,11 +1,12 @@
 //! Fuzz targets: configuration files and durations.
 
+use base::fuzz::{Input, Target};
+use base::hcl;
+
 use super::build::build;
 use super::definitions::wrap_blocks_in_lists;
 use super::duration;
 use super::load::{Format, parse};
-use crate::fuzz::{Input, Target};
-use base::hcl;
 
 /// The fuzz targets for text that users and their tools write.
 pub const TARGETS: &[Target] = &[

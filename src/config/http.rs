@@ -80,7 +80,7 @@ fn parse_network(text: &str) -> Result<Network, ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Config, String> {
         Config::load(&["-dev", "-hcl", hcl].map(str::to_owned)).map_err(|error| error.to_string())
@@ -90,7 +90,7 @@ mod tests {
     fn the_section_is_read_with_consuls_defaults() {
         assert_eq!(
             load("").unwrap().http,
-            crate::config::HttpOptions { use_cache: true, ..Default::default() }
+            crate::HttpOptions { use_cache: true, ..Default::default() }
         );
         let http = load(
             "disable_http_unprintable_char_filter = true\nhttp_config { use_cache = false\n\

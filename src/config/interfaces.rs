@@ -167,7 +167,7 @@ pub(super) fn host_addresses() -> Result<Vec<HostAddress>, String> {
 }
 
 /// The first IPv4 address of the interface with the default route.
-pub(crate) fn default_route_address() -> Option<IpAddr> {
+pub fn default_route_address() -> Option<IpAddr> {
     let addresses = host_addresses().ok()?.into_iter().filter(|one| one.default);
     addresses.map(|one| one.address).find(IpAddr::is_ipv4)
 }

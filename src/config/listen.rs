@@ -238,7 +238,7 @@ fn read_unix_sockets(layer: &Layer, has_socket: bool) -> Result<UnixSockets, Con
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Config, String> {
         let args = ["-data-dir=/x", "-node=n", "-hcl", hcl].map(str::to_owned);

@@ -8,10 +8,11 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 
+use base::model::split_host_port;
+
 use super::interfaces::{HostAddress, holds, host_addresses};
 use super::own_address::{address_towards, choose, leads_out};
 use super::values::Config;
-use crate::model::split_host_port;
 
 /// How a file of `portolan cluster` begins.
 pub const CLUSTER_FILE_HEADER: &str = "# Written by `portolan cluster`.";

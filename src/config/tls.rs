@@ -204,7 +204,7 @@ pub(super) fn read_port_tls(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<TlsOptions, String> {
         let args = ["-data-dir=/x", "-node=n", "-hcl", hcl].map(str::to_owned);

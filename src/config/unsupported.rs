@@ -60,7 +60,7 @@ fn is_enabled(value: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
+    use crate::Config;
 
     /// The warnings or the error for a piece of configuration.
     fn load(hcl: &str) -> Result<Vec<String>, String> {

@@ -101,7 +101,7 @@ pub struct Config {
     pub services: Vec<Definition>,
     /// Check definitions from `check` and `checks`.
     pub checks: Vec<Definition>,
-    /// Watches of this agent; at most [`crate::limits::WATCHES_MAX`].
+    /// Watches of this agent; at most [`base::limits::WATCHES_MAX`].
     pub watches: Vec<WatchOptions>,
     /// How long the catalog may keep the old output of a check if only the output has changed, and
     /// not the status.

@@ -92,7 +92,7 @@ pub(super) fn read_datacenter(layer: &Layer, key: &str) -> Result<String, Config
 
 #[cfg(test)]
 mod tests {
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Config, String> {
         Config::load(&["-dev", "-hcl", hcl].map(str::to_owned)).map_err(|error| error.to_string())

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::limits::WATCHES_MAX;
 use serde_json::{Map, Value};
 
 use super::duration;
 use super::layer::{ConfigError, Layer, as_list, not_a_map};
 use super::watch_view::{WatchTarget, WatchView};
-use crate::limits::WATCHES_MAX;
 
 /// Default time limit for a call of an HTTP handler. Source: Consul, "Watches".
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);

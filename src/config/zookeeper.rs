@@ -117,7 +117,7 @@ fn read_words(layer: &Layer) -> Result<Vec<String>, ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::Config;
 
     fn load(hcl: &str) -> Result<Box<ZooKeeperOptions>, String> {
         let args = ["-dev", "-zookeeper-port=2181", "-hcl", hcl].map(str::to_owned);

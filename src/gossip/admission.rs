@@ -16,23 +16,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::model::Member;
+use base::seal::Streams;
+use base::time;
 use foca::State;
 use futures::StreamExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::call::{CALLS_MAX, connect};
-use super::exchange;
 use super::handle::{Inner, LABEL, Options, identity};
 use super::identity::Identity;
 use super::join::with_port;
 use super::member_table::Profile;
 use super::merge::{ExchangeReply, ExchangeRequest, WantedProfiles};
-use super::persist;
 use super::suspicion::CHECK_TIMEOUT;
-use crate::model::Member;
-use crate::seal::Streams;
-use crate::time;
+use super::{exchange, persist};
 
 /// How long a host may take to accept a connection. In this time, [`connect`] makes two attempts,
 /// because the first packet may be lost.

@@ -7,6 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
+use base::model::{Member, MemberStatus, host_port};
+use base::time;
 use futures::StreamExt as _;
 use tokio::net::TcpStream;
 use uuid::Uuid;
@@ -18,9 +21,6 @@ use super::identity::Identity;
 use super::merge::{ExchangeReply, Scope};
 use super::run::{flush_outputs, publish_cluster_state};
 use super::suspicion::{CHECK_TIMEOUT, CheckResult};
-use crate::lifecycle::Shutdown;
-use crate::model::{Member, MemberStatus, host_port};
-use crate::time;
 
 /// Time limit for a periodic exchange, from connecting to the last byte.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -84,13 +84,13 @@ pub(super) async fn wait_for_cluster_id(inner: &Inner) {
 mod tests {
     use std::net::SocketAddr;
 
+    use base::model::{CLUSTER_TAG, Member, MemberStatus};
+    use base::time;
     use tokio::time::Instant;
     use uuid::Uuid;
 
     use super::super::merge::{ExchangeReply, Scope};
     use super::*;
-    use crate::model::{CLUSTER_TAG, Member, MemberStatus};
-    use crate::time;
 
     /// A member. A server that belongs to a cluster announces its id.
     fn member(number: u8, server_port: u16, cluster: Option<u128>, now: Instant) -> Membership {

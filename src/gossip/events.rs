@@ -7,11 +7,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use base::limits::{EVENT_SPREAD, EVENTS_PER_MESSAGE_MAX, EVENTS_SEEN_MAX};
+use base::model::Event;
 use tokio::time::Instant;
 use uuid::Uuid;
-
-use crate::limits::{EVENT_SPREAD, EVENTS_PER_MESSAGE_MAX, EVENTS_SEEN_MAX};
-use crate::model::Event;
 
 /// The Lamport clock, the ids of known events, and the recent events.
 #[derive(Debug, Default)]
@@ -79,8 +78,9 @@ impl Events {
 
 #[cfg(test)]
 mod tests {
+    use base::time;
+
     use super::*;
-    use crate::time;
 
     fn event(id: u128) -> Event {
         Event { id: Uuid::from_u128(id), name: "e".to_owned(), ..Event::default() }

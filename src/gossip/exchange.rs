@@ -6,14 +6,14 @@
 
 use std::io::{Error, ErrorKind, Result};
 
+use base::codec;
+use base::limits::EXCHANGE_BYTES_MAX;
+use base::seal::Halves;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::merge::{ExchangeReply, ExchangeRequest, WantedProfiles};
-use crate::codec;
-use crate::limits::EXCHANGE_BYTES_MAX;
-use crate::seal::Halves;
 
 /// Sends a request and receives the reply.
 pub(super) async fn request(

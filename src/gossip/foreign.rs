@@ -7,23 +7,24 @@
 
 use std::collections::BTreeMap;
 
+use base::model::Event;
+use base::seal::Keyring;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::keyring::KeyringReport;
-use crate::model::Event;
-use crate::seal::Keyring;
 
 /// A request. It travels as JSON.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum ForeignRequest {
+pub enum ForeignRequest {
     /// Fires an event. The answer is empty.
     Fire(Event),
     /// Asks for the 16 bytes of a challenge. The answer is empty if no other datacenter may reach the keys.
     Challenge,
     /// The answer is a sealed [`DatacenterKeys`], or empty if there is no common key.
     Keyring {
+        /// The operation, for the other datacenter.
         exchange: KeyExchange,
         /// The same [`KeyringOperation`](super::KeyringOperation), sealed with each key.
         sealed: Vec<Vec<u8>>,
@@ -31,32 +32,34 @@ pub(crate) enum ForeignRequest {
 }
 
 impl ForeignRequest {
-    pub(crate) fn encode(&self) -> String {
+    /// The request as JSON.
+    #[expect(clippy::missing_panics_doc, reason = "every request is valid JSON")]
+    pub fn encode(&self) -> String {
         serde_json::to_string(self).expect("a request has no map")
     }
 }
 
 /// Binds a sealed request and its answer to each other, and to their receiver.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct KeyExchange {
+pub struct KeyExchange {
     /// The receiver.
-    pub(crate) datacenter: String,
+    pub datacenter: String,
     /// Chosen by the receiver.
-    pub(crate) challenge: Uuid,
+    pub challenge: Uuid,
     /// Chosen by the sender.
-    pub(crate) id: Uuid,
+    pub id: Uuid,
 }
 
 impl KeyExchange {
     /// Encrypts a message. `None` if `key` is no gossip key.
-    pub(crate) fn seal(&self, key: &str, message: &impl Serialize) -> Option<Vec<u8>> {
+    pub fn seal(&self, key: &str, message: &impl Serialize) -> Option<Vec<u8>> {
         // The agent's own keyring may allow plain text. A new one never does.
         let keyring = Keyring::load(Some(key), None).ok()?;
         Some(keyring.seal(&serde_json::to_vec(message).ok()?, self.label().as_bytes()))
     }
 
     /// Decrypts a message. The JSON of a request is no answer, and that of an answer is no request.
-    pub(crate) fn open<T: DeserializeOwned>(&self, key: &str, sealed: &[u8]) -> Option<T> {
+    pub fn open<T: DeserializeOwned>(&self, key: &str, sealed: &[u8]) -> Option<T> {
         let keyring = Keyring::load(Some(key), None).ok()?;
         serde_json::from_slice(&keyring.unseal(sealed, self.label().as_bytes()).ok()?).ok()
     }
@@ -68,13 +71,16 @@ impl KeyExchange {
 
 /// The outcome of an operation on the keys in one datacenter.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct DatacenterKeys {
-    pub(crate) members: PoolKeys,
-    pub(crate) servers: PoolKeys,
+pub struct DatacenterKeys {
+    /// The keys of all members.
+    pub members: PoolKeys,
+    /// The keys of the servers.
+    pub servers: PoolKeys,
 }
 
 impl DatacenterKeys {
-    pub(crate) fn of(report: &KeyringReport) -> Self {
+    /// The keys in a report of this datacenter.
+    pub fn of(report: &KeyringReport) -> Self {
         let servers = report.of(|member| member.server_port > 0);
         Self { members: PoolKeys::of(report), servers: PoolKeys::of(&servers) }
     }
@@ -82,15 +88,17 @@ impl DatacenterKeys {
 
 /// The outcome on a group of members.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct PoolKeys {
-    pub(crate) asked: usize,
-    pub(crate) answered: usize,
+pub struct PoolKeys {
+    /// How many members were asked.
+    pub asked: usize,
+    /// How many of them have answered.
+    pub answered: usize,
     /// The name and the error of each member that has failed.
-    pub(crate) failed: Vec<(String, String)>,
+    pub failed: Vec<(String, String)>,
     /// How many members have each key.
-    pub(crate) keys: BTreeMap<String, usize>,
+    pub keys: BTreeMap<String, usize>,
     /// How many members encrypt with each key.
-    pub(crate) primary: BTreeMap<String, usize>,
+    pub primary: BTreeMap<String, usize>,
 }
 
 impl PoolKeys {
@@ -112,7 +120,7 @@ impl PoolKeys {
     }
 
     /// Adds the servers of a datacenter, under the names that they have in Consul's WAN pool.
-    pub(crate) fn add_servers(&mut self, datacenter: &str, servers: &Self) {
+    pub fn add_servers(&mut self, datacenter: &str, servers: &Self) {
         self.asked = self.asked.saturating_add(servers.asked);
         self.answered = self.answered.saturating_add(servers.answered);
         let failed = servers.failed.iter();

@@ -6,6 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::fuzz::{Input, Target, pieces};
+use base::limits::{EXCHANGE_BYTES_MAX, GOSSIP_BYTES_MAX, MEMBERS_MAX};
+use base::model::{Event, Member, MemberStatus};
+use base::seal::{Halves, ReadHalf, WriteHalf};
+use base::{codec, time};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use serde::Serialize;
@@ -13,21 +18,14 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::exchange;
 use super::identity::Identity;
 use super::keyring::{KeyringOperation, KeyringRequest, KeyringResponse};
 use super::member_table::Profile;
 use super::membership::Membership;
 use super::merge::{ExchangeReply, ExchangeRequest, Scope, WantedProfiles};
-use super::packet;
 use super::rumors::Rumor;
 use super::runtime::Output;
-use crate::codec;
-use crate::fuzz::{Input, Target, pieces};
-use crate::limits::{EXCHANGE_BYTES_MAX, GOSSIP_BYTES_MAX, MEMBERS_MAX};
-use crate::model::{Event, Member, MemberStatus};
-use crate::seal::{Halves, ReadHalf, WriteHalf};
-use crate::time;
+use super::{exchange, packet};
 
 /// The fuzz targets for data that this member receives from others.
 pub const TARGETS: &[Target] = &[

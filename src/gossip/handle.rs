@@ -6,6 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::limits::REFUSAL_CHARS_MAX;
+use base::model::{Coordinate, Event, Member, MemberList, MemberStatus};
+use base::seal::{Keyring, RefusalLog, Streams};
+use base::time;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{Notify, mpsc, watch};
@@ -20,11 +25,6 @@ use super::membership::Membership;
 use super::refused::RefusedAgents;
 use super::rumors::Rumor;
 use super::{call, join, listen, persist, run};
-use crate::lifecycle::Tasks;
-use crate::limits::REFUSAL_CHARS_MAX;
-use crate::model::{Coordinate, Event, Member, MemberList, MemberStatus};
-use crate::seal::{Keyring, RefusalLog, Streams};
-use crate::time;
 
 /// Separates gossip from other traffic that is encrypted with the same keys. Part of the protocol.
 pub(super) const LABEL: &str = "portolan pool 1";

@@ -5,18 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
+use base::model::host_port;
+use base::seal::UnsealError;
+use base::time;
 use futures::StreamExt as _;
 
-use super::admission;
 use super::call::{CALLS_MAX, JOIN_TIMEOUT, REFUSED, call_within};
-use super::cluster;
 use super::handle::Inner;
 use super::merge::Scope;
-use super::persist;
-use crate::lifecycle::Shutdown;
-use crate::model::host_port;
-use crate::seal::UnsealError;
-use crate::time;
+use super::{admission, cluster, persist};
 
 /// The time between two warnings that this agent has not joined.
 const REMINDER_PERIOD: Duration = Duration::from_mins(1);

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::model::Member;
+use base::seal::Keyring;
+use base::{codec, time};
 use serde::{Deserialize, Serialize};
 
 use super::identity::Identity;
-use crate::model::Member;
-use crate::seal::Keyring;
-use crate::{codec, time};
 
 /// An operation on the keyring of every member. Keys are in base64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,8 +142,9 @@ pub(super) fn apply(
 
 #[cfg(test)]
 mod tests {
+    use base::model::MemberStatus;
+
     use super::*;
-    use crate::model::MemberStatus;
 
     fn member(name: &str, server_port: u16) -> Arc<Member> {
         Arc::new(Member {

@@ -6,18 +6,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
+use base::limits::{CALLERS_MAX, CALLERS_PER_ADDRESS_MAX, EXCHANGE_REQUEST_BYTES_MAX};
+use base::time;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use super::admission;
-use super::exchange;
 use super::handle::Inner;
 use super::merge::{ExchangeReply, ExchangeRequest};
 use super::run::{flush_outputs, publish_cluster_state};
-use crate::lifecycle::Shutdown;
-use crate::limits::{CALLERS_MAX, CALLERS_PER_ADDRESS_MAX, EXCHANGE_REQUEST_BYTES_MAX};
-use crate::time;
+use super::{admission, exchange};
 
 /// Time limit for the whole exchange with a caller.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

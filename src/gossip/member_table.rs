@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::codec;
+use base::limits::{MEMBERS_MAX, PROFILE_BYTES_MAX};
+use base::model::{Member, MemberList, MemberStatus};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::identity::Identity;
-use crate::codec;
-use crate::limits::{MEMBERS_MAX, PROFILE_BYTES_MAX};
-use crate::model::{Member, MemberList, MemberStatus};
 
 /// What a member publishes about itself. A newer profile replaces an older one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -360,8 +360,9 @@ fn sorted_by_name(mut members: Vec<Arc<Member>>) -> MemberList {
 
 #[cfg(test)]
 mod tests {
+    use base::time;
+
     use super::*;
-    use crate::time;
 
     fn id(number: u128) -> Uuid {
         Uuid::from_u128(number)

@@ -21,6 +21,9 @@ use std::num::{NonZeroU8, NonZeroUsize};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::codec;
+use base::limits::GOSSIP_BYTES_MAX;
+use base::model::{Coordinate, Event, MemberList, MemberStatus};
 use foca::{Config, Foca, PeriodicParams};
 use parking_lot::Mutex;
 use rand::SeedableRng as _;
@@ -35,9 +38,6 @@ use super::own_id::{self, Reports};
 use super::packet::{self, Packet};
 use super::rumors::{Rumor, RumorHandler, SharedState};
 use super::runtime::{Output, Runtime};
-use crate::codec;
-use crate::limits::GOSSIP_BYTES_MAX;
-use crate::model::{Coordinate, Event, MemberList, MemberStatus};
 
 /// Time between two probes. Each probe goes to a different member.
 const PROBE_PERIOD: Duration = Duration::from_millis(500);
@@ -205,7 +205,7 @@ impl Membership {
     /// Changes the profile of this member and sends it to others.
     pub(super) fn change_profile(
         &mut self,
-        change: impl FnOnce(&mut crate::model::Member),
+        change: impl FnOnce(&mut base::model::Member),
         now: Instant,
     ) {
         let mut profile = Profile::clone(self.shared.lock().table.own_profile());

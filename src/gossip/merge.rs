@@ -10,6 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::limits::{EXCHANGE_BYTES_MAX, MEMBERS_MAX, PROFILE_BYTES_MAX};
+use base::model::Event;
 use foca::{Member as Seen, State};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -19,8 +21,6 @@ use super::identity::Identity;
 use super::member_table::{ForcedLeave, Profile, ProfileVersion};
 use super::membership::Membership;
 use super::rumors::Rumor;
-use crate::limits::{EXCHANGE_BYTES_MAX, MEMBERS_MAX, PROFILE_BYTES_MAX};
-use crate::model::Event;
 
 /// The version of the messages. Both members must use the same.
 pub(super) const PROTOCOL: u16 = 1;

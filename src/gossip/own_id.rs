@@ -158,10 +158,10 @@ pub(super) fn split(
 
 #[cfg(test)]
 mod tests {
+    use base::time;
     use foca::Header;
 
     use super::*;
-    use crate::time;
 
     fn identity(id: u128, generation: u64) -> Identity {
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], 8301));

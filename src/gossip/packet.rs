@@ -2,11 +2,11 @@
 //! name (4), body.
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
+use base::codec;
+use base::model::{Coordinate, DIMENSIONS, FiniteF64};
 use bytes::{Buf as _, BufMut as _};
 
 use super::keyring::KeyringResponse;
-use crate::codec;
-use crate::model::{Coordinate, DIMENSIONS, FiniteF64};
 
 /// The version of the format.
 const VERSION: u8 = 1;

@@ -2,16 +2,18 @@
 //! without configuration, and the newest generation of this member.
 
 use std::fmt::Write as _;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::atomic_file::AtomicFile;
+use base::lifecycle::Shutdown;
+use base::limits::MEMBERS_MAX;
+use base::model::{MemberStatus, host_port};
+
 use super::handle::Inner;
-use crate::lifecycle::Shutdown;
-use crate::limits::MEMBERS_MAX;
-use crate::model::{MemberStatus, host_port};
 
 /// Time between a change of the member list and the write of the addresses. Often many members join
 /// or leave together, and one write is then enough.
@@ -98,18 +100,12 @@ pub(super) async fn save_generations(inner: Arc<Inner>, mut shutdown: Shutdown) 
     }
 }
 
-/// Writes a new file, syncs it and renames it, so that a crash leaves either the old or the new
-/// text. After the function has returned, a crash leaves the new text.
+/// Replaces a file, whose folder may be missing.
 fn replace_file(path: &Path, text: &str) -> std::io::Result<()> {
-    let new = path.with_extension("new");
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    let mut file = std::fs::File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    path.parent().map_or(Ok(()), |folder| std::fs::File::open(folder)?.sync_all())
+    AtomicFile::new(path).write(text)
 }
 
 /// Deletes the saved addresses, because a member that left must not join again by itself.

@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base::limits::{REFUSAL_CHARS_MAX, REFUSED_AGENTS_MAX};
 use tokio::time::Instant;
-
-use crate::limits::{REFUSAL_CHARS_MAX, REFUSED_AGENTS_MAX};
 
 /// How long a refusal is kept. By default, an agent tries again every 30 seconds.
 const KEPT: Duration = Duration::from_secs(90);
@@ -41,7 +40,7 @@ mod tests {
 
     #[test]
     fn refusals_are_limited_and_expire() {
-        let (mut refused, now) = (RefusedAgents::default(), crate::time::now());
+        let (mut refused, now) = (RefusedAgents::default(), base::time::now());
         for host in (0..100).chain([99]) {
             refused.add(([10, 0, 0, host], 8301).into(), "h", "no", now);
         }

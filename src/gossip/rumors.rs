@@ -10,6 +10,9 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use base::codec;
+use base::limits::KEYRING_REQUESTS_SEEN_MAX;
+use base::model::Event;
 use foca::{BroadcastHandler, Invalidates};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -20,9 +23,6 @@ use super::events::Events;
 use super::identity::Identity;
 use super::keyring::KeyringRequest;
 use super::member_table::{ForcedLeave, MemberTable, Profile};
-use crate::codec;
-use crate::limits::KEYRING_REQUESTS_SEEN_MAX;
-use crate::model::Event;
 
 /// A message for all members.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -5,17 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Shutdown;
+use base::limits::PACKETS_PER_TURN_MAX;
+use base::model::{CLUSTER_TAG, Member, MemberList, MemberStatus};
+use base::time;
 use tokio::time::Instant;
 
-use super::call;
 use super::handle::{ClusterState, Inner, LABEL};
-use super::join;
 use super::keyring::{self, KeyringRequest, KeyringResponse};
 use super::runtime::Output;
-use crate::lifecycle::Shutdown;
-use crate::limits::PACKETS_PER_TURN_MAX;
-use crate::model::{CLUSTER_TAG, Member, MemberList, MemberStatus};
-use crate::time;
+use super::{call, join};
 
 /// Size of the receive buffer. Packets of this protocol are shorter.
 const DATAGRAM_BYTES: usize = 2048;

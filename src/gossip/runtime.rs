@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::model::Coordinate;
 use foca::{Header, Message, Notification, Timer};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -22,7 +23,6 @@ use super::rumors::SharedState;
 use super::suspicion::REFUSED_SUSPICION;
 use super::timers::Timers;
 use super::vivaldi::Vivaldi;
-use crate::model::Coordinate;
 
 /// What the caller has to do.
 #[derive(Debug)]

@@ -11,6 +11,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::model::{Member, MemberStatus};
+use base::time;
 use foca::{Member as Seen, State};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -25,8 +27,6 @@ use super::membership::Membership;
 use super::merge::{ExchangeReply, Scope};
 use super::runtime::Output;
 use super::suspicion::{CHECK_TIMEOUT, CheckResult};
-use crate::model::{Member, MemberStatus};
-use crate::time;
 
 /// Minimum latency of a packet. The maximum latency is twice as long.
 const LATENCY: Duration = Duration::from_micros(250);
@@ -282,9 +282,9 @@ impl World {
         let now = self.now;
         let target = Some(self.nodes[called].identity().id);
         let request = self.nodes[caller].exchange_request(scope, target, now);
-        self.bytes += crate::codec::encode(&request).len() as u64;
+        self.bytes += base::codec::encode(&request).len() as u64;
         let reply = self.nodes[called].answer_exchange(request, now);
-        self.bytes += crate::codec::encode(&reply).len() as u64;
+        self.bytes += base::codec::encode(&reply).len() as u64;
         let answer = match reply {
             ExchangeReply::Accepted(answer) => answer,
             ExchangeReply::Refused(why) => {
@@ -298,7 +298,7 @@ impl World {
             }
         };
         let wanted = self.nodes[caller].merge_answer(*answer, now);
-        self.bytes += crate::codec::encode(&wanted).len() as u64;
+        self.bytes += base::codec::encode(&wanted).len() as u64;
         self.nodes[called].merge_wanted(wanted, now);
         self.after(caller);
         self.after(called);

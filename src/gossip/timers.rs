@@ -106,10 +106,10 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use base::time;
     use uuid::Uuid;
 
     use super::*;
-    use crate::time;
 
     fn suspicion(number: u128) -> (Identity, Timer<Identity>) {
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], 8301));

@@ -8,12 +8,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use base::limits::ROUND_TRIPS_KEPT_MAX;
+use base::model::{Coordinate, DIMENSIONS, FiniteF64};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use uuid::Uuid;
-
-use crate::limits::ROUND_TRIPS_KEPT_MAX;
-use crate::model::{Coordinate, DIMENSIONS, FiniteF64};
 
 /// Maximum error, which is also the error of a new member.
 const ERROR_MAX: f64 = 1.5;

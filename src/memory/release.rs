@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::lifecycle::Shutdown;
-use crate::telemetry::resident_bytes;
+use base::lifecycle::Shutdown;
+use base::telemetry::resident_bytes;
 
 /// How often the task checks the size of the process.
 const PERIOD: Duration = Duration::from_secs(10);

@@ -1,46 +1,25 @@
-//! The admin socket: its path and its permissions.
+//! Opens the admin socket, with its permissions.
 //!
-//! Any user that can open the socket is an administrator, so only its file mode guards it. The agent of a host
-//! uses [`SYSTEM_SOCKET`], one of an ordinary user has it in a folder of that user, and the command line
-//! looks in both places. Each of several agents on one host has it in its data folder.
+//! Any user that can open the socket is an administrator, so only its file mode guards it. [`base::admin_socket`] has
+//! its usual places. Each of several agents on one host has it in its data folder.
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
-use std::os::unix::net::UnixStream;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use base::admin_socket::{FILE, SYSTEM_SOCKET, is_private, user_socket};
+use config::{Config, ListenAddress, UnixSockets};
 use nix::unistd::{Group, getegid, geteuid};
 use tokio::net::UnixListener;
 
 use super::NodeError;
 use super::unix_socket::{self, SocketFile};
-use crate::config::{Config, ListenAddress, UnixSockets};
 
-const SYSTEM_SOCKET: &str = "/run/portolan/admin.sock";
-const FILE: &str = "admin.sock";
 /// The group of administrators besides root. It can read the agent's files anyway.
 const GROUP: &str = "portolan";
 const HTTP_PORT: u16 = 8500;
-
-/// The admin socket of this host's agent, if this user can connect to one.
-pub fn find_admin_socket() -> Option<PathBuf> {
-    let own = user_socket();
-    let own = own.parent().is_some_and(is_private).then_some(own);
-    own.into_iter().chain([SYSTEM_SOCKET.into()]).find(|path| UnixStream::connect(path).is_ok())
-}
-
-fn user_socket() -> PathBuf {
-    Path::new(&format!("/tmp/portolan-{}", geteuid())).join(FILE)
-}
-
-/// Whether only this user can put a socket into the folder.
-fn is_private(folder: &Path) -> bool {
-    let is_own =
-        |it: fs::Metadata| it.is_dir() && it.uid() == geteuid().as_raw() && it.mode() & 0o022 == 0;
-    fs::symlink_metadata(folder).is_ok_and(is_own)
-}
 
 /// Opens the configured socket, or the first usual one that can be opened. The agent also runs without one.
 pub(super) fn open(

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Identity, Problem};
+use base::lifecycle::Tasks;
+use client::Rejection;
 use controller::Admin;
 use controller::backups::{Backups, ThisServer};
+use overlay::{Overlay, Standing};
+use server::replica::Replica;
+use snapshot::{Peers, SavedSpace};
 use tokio::time::sleep;
 
 use super::local::LocalNode;
 use super::scheduling::spawn_with_identity;
-use crate::client::Rejection;
-use crate::lifecycle::Tasks;
-use crate::overlay::{Overlay, Standing};
-use crate::replica::Replica;
-use crate::snapshot::{self, Peers, SavedSpace};
 
 /// The time between two looks at whether this host was removed.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl ThisServer for Server {
             servers: status.servers,
             term: status.term,
             index: index.0,
-            seconds: crate::time::wall_seconds(),
+            seconds: base::time::wall_seconds(),
         };
         snapshot::pack(&backup, SavedSpace::all(&self.replica, || ()), &peers, || ())
     }
@@ -83,7 +83,7 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: &Overlay, tasks: &Task
     if !host::volumes::Backups::were_made(&local.data_dir) {
         return;
     }
-    let (identity, overlay, began) = (local.identity.clone(), overlay.clone(), crate::time::now());
+    let (identity, overlay, began) = (local.identity.clone(), overlay.clone(), base::time::now());
     overlay.set_standing(Standing::Asking);
     tasks.spawn_until_shutdown(async move {
         let is_confirmed = || identity.report().is_none_or(|report| report.is_confirmed);
@@ -106,7 +106,7 @@ fn is_removed(identity: &Identity) -> bool {
 async fn retire_when_removed(identity: Identity, id: String) {
     loop {
         if is_removed(&identity)
-            && crate::docker::engine_runs()
+            && docker::engine_runs()
             && Box::pin(host::volumes::Backups::retire(&id)).await.is_ok()
         {
             return;

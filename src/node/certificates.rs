@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use access::{Configured, Identity, Stage};
 use acl::{AgentToken, Resolver};
+use agent::CheckTls;
+use config::Config;
 use rustls::pki_types::ServerName;
 use tls::{Credentials, Prepared, TlsError};
 use zookeeper_api::{ClientAuth, Tls, TlsOptions};
 
 use super::NodeError;
-use crate::agent::CheckTls;
-use crate::config::Config;
 
 /// The time between two looks at the files.
 const PERIOD: Duration = Duration::from_secs(1);

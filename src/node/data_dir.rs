@@ -5,8 +5,9 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use config::{Config, ListenAddress};
+
 use super::NodeError;
-use crate::config::{Config, ListenAddress};
 
 /// The path of Raft's log in the data folder of a Consul server.
 const CONSUL_LOG: &str = "raft/raft.db";

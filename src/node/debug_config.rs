@@ -4,9 +4,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use config::{AddressList, Config, ListenAddress, Ports, format_duration};
 use serde_json::{Map, Value, json};
-
-use crate::config::{AddressList, Config, ListenAddress, Ports, format_duration};
 
 /// Returns the current options, without any secrets.
 pub(super) fn debug_config(config: &Config) -> Value {
@@ -84,7 +83,7 @@ fn wan_address(config: &Config) -> Value {
     let Some(address) = config.advertise.wan.map(|address| address.to_string()) else {
         return json!({});
     };
-    let serf = format!("tcp://{}", crate::model::host_port(&address, port(config.ports.serf_wan)));
+    let serf = format!("tcp://{}", base::model::host_port(&address, port(config.ports.serf_wan)));
     json!({"AdvertiseAddrWAN": address, "SerfAdvertiseAddrWAN": serf})
 }
 

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use discovery::definitions::{check_in_file, service_in_file, service_metadata};
+use agent::{Agent, AgentError, CheckSpec, Scripts};
+use base::model::Service;
+use config::{Config, Definition};
+use definitions::{check_in_file, service_in_file, service_metadata};
 use serde::{Deserialize, Serialize};
 
 use super::{NodeError, identity};
-use crate::agent::{Agent, AgentError, CheckSpec, Scripts};
-use crate::config::{Config, Definition};
-use crate::model::Service;
 
 /// The definitions of one configuration, parsed and validated.
 #[derive(Debug, Default)]
@@ -92,7 +92,7 @@ impl Definitions {
         let (old, new) = (load(&path)?, self.ids());
         let refused = |error: AgentError| NodeError::Config(error.to_string());
         if old != new {
-            store(&path, dir, &Ids { services: &old.services | &new.services })?;
+            store(&path, &Ids { services: &old.services | &new.services })?;
         }
         for id in old.services.difference(&new.services) {
             ignore_unknown(agent.deregister_service(id).await).map_err(refused)?;
@@ -104,7 +104,7 @@ impl Definitions {
             return Err(invalid(definition, &error.to_string()));
         }
         configured.map_err(refused)?;
-        if old == new { Ok(()) } else { store(&path, dir, &new) }
+        if old == new { Ok(()) } else { store(&path, &new) }
     }
 
     fn ids(&self) -> Ids {
@@ -151,9 +151,9 @@ fn load(path: &Path) -> Result<Ids, NodeError> {
     }
 }
 
-fn store(path: &Path, dir: &Path, ids: &Ids) -> Result<(), NodeError> {
+fn store(path: &Path, ids: &Ids) -> Result<(), NodeError> {
     let text = serde_json::to_string(ids).expect("ids are plain text");
-    identity::store(path, dir, &text).map_err(|error| NodeError::file(path, &error))
+    identity::store(path, &text).map_err(|error| NodeError::file(path, &error))
 }
 
 #[cfg(test)]
@@ -236,7 +236,7 @@ mod tests {
         let path = dir.path().join("configured.json");
         assert_eq!(load(&path).unwrap(), Ids::default());
         let ids = Ids { services: ["a".to_owned()].into() };
-        store(&path, dir.path(), &ids).unwrap();
+        store(&path, &ids).unwrap();
         assert_eq!(load(&path).unwrap(), ids);
         std::fs::write(&path, "{").unwrap();
         assert!(load(&path).is_err());

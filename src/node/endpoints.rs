@@ -10,6 +10,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use config::{Config, ListenAddress, UnixSockets};
+use dns::{DnsServer, Encryption};
+use http_api::Backends;
+use http_server::{Listener, TlsListener};
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket, UnixListener};
 use tokio::sync::watch;
@@ -21,10 +26,6 @@ use super::listen::{bind, new_socket, tcp, udp};
 use super::local::LocalNode;
 use super::own_api::OwnAddresses;
 use super::unix_socket::{self, SocketFile};
-use crate::config::{Config, ListenAddress, UnixSockets};
-use crate::dns::{DnsServer, Encryption};
-use crate::http::{self, Backends, Listener, TlsListener};
-use crate::lifecycle::Tasks;
 
 /// A protocol, and an address at which clients use it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,8 +52,8 @@ pub(super) enum Sockets {
 
 /// What answers at the endpoints.
 pub(super) struct Servers {
-    pub(super) http: Arc<http::Options>,
-    pub(super) guards: http::Guards,
+    pub(super) http: Arc<http_api::Options>,
+    pub(super) guards: http_api::Guards,
     pub(super) backends: Backends,
     pub(super) dns: DnsServer,
     pub(super) own_api: OwnAddresses,
@@ -144,7 +145,7 @@ impl std::fmt::Display for Endpoint {
 impl Servers {
     pub(super) fn new(
         local: &LocalNode,
-        (http, guards, backends): (Arc<http::Options>, http::Guards, Backends),
+        (http, guards, backends): (Arc<http_api::Options>, http_api::Guards, Backends),
         dns: DnsServer,
     ) -> Self {
         let (own_api, credentials) = (OwnAddresses::default(), local.certificates.https.clone());
@@ -166,10 +167,10 @@ impl Servers {
     /// Answers administrators until the shutdown of `tasks`. Watches never learn of this socket.
     pub(super) fn serve_admin(&self, (listener, file): (UnixListener, SocketFile), tasks: &Tasks) {
         let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
-        let guards = http::Guards { is_admin_socket: true, ..self.guards.clone() };
+        let guards = http_api::Guards { is_admin_socket: true, ..self.guards.clone() };
         let serving = tasks.clone();
         tasks.spawn(async move {
-            http::serve_guarded(Listener::Unix(listener), options, guards, backends, &serving)
+            http_api::serve_guarded(Listener::Unix(listener), options, guards, backends, &serving)
                 .await;
             drop(file);
         });
@@ -187,7 +188,7 @@ impl Servers {
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
                 let (guards, serving) = (self.guards.clone(), tasks.clone());
                 tasks.spawn(async move {
-                    http::serve_tls(listener, options, guards, backends, &serving).await;
+                    http_api::serve_tls(listener, options, guards, backends, &serving).await;
                     drop(port);
                 });
             }
@@ -206,7 +207,7 @@ impl Servers {
                 let (options, backends) = (Arc::clone(&self.http), self.backends.clone());
                 let (guards, serving) = (self.guards.clone(), tasks.clone());
                 tasks.spawn(async move {
-                    http::serve_guarded(listener, options, guards, backends, &serving).await;
+                    http_api::serve_guarded(listener, options, guards, backends, &serving).await;
                     drop((file, address, port));
                 });
             }

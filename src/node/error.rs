@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::replica;
+use server::replica;
 
 /// The reason why a node did not start, or why it stopped without being asked to. Each error is
 /// shown to the operator as one line.
@@ -35,7 +35,7 @@ pub enum NodeError {
 
 impl NodeError {
     /// The error for a file or folder that the system refuses to open, read or write.
-    pub(super) fn file(path: impl Into<PathBuf>, error: &std::io::Error) -> Self {
+    pub fn file(path: impl Into<PathBuf>, error: &std::io::Error) -> Self {
         Self::File(path.into(), error.to_string())
     }
 }

@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base::lifecycle::Tasks;
 use etcd_api::{Changed, Cluster, ClusterError, Member, MemberChange, RaftState};
 use etcd_proto::Error;
-
-use crate::lifecycle::Tasks;
-use crate::replica::{Consensus, Replica};
+use server::replica::{Consensus, Replica};
 
 /// The tag with a server's URLs for etcd's clients. Commas separate them.
 pub(super) const CLIENT_URLS_TAG: &str = "etcd";
@@ -20,7 +19,7 @@ pub(super) const CLIENT_URLS_TAG: &str = "etcd";
 const ID_PAUSE: Duration = Duration::from_millis(20);
 
 /// The servers in Raft's membership.
-pub(super) struct ServerCluster {
+pub struct ServerCluster {
     replica: Replica,
     id: u64,
     leader_changes: Arc<AtomicU64>,
@@ -38,7 +37,7 @@ impl ServerCluster {
     }
 
     /// The cluster with this id.
-    pub(super) fn new(replica: Replica, id: u64, tasks: &Tasks) -> Self {
+    pub fn new(replica: Replica, id: u64, tasks: &Tasks) -> Self {
         let leader_changes = Arc::default();
         tasks.spawn_until_shutdown(count_leaders(replica.clone(), Arc::clone(&leader_changes)));
         Self { replica, id, leader_changes }

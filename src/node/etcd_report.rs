@@ -6,21 +6,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent::Agent;
+use base::lifecycle::Tasks;
 use base::space::Replicated as _;
+use config::Config;
 use etcd_proto::etcdserverpb::{AlarmMember, AlarmType};
 use etcd_v2::Tree;
 use etcd_v3::Keyspace;
-use model::backups::size;
-use model::etcd::{EtcdProblem, EtcdUsage};
+use fleet_types::backups::size;
+use fleet_types::etcd::{EtcdProblem, EtcdUsage};
 use parking_lot::Mutex;
+use server::replica::Replica;
+use snapshot::{ZOOKEEPER_FILE, files_in_use};
 use tokio::time::Instant;
 
 use super::endpoints::Servers;
-use crate::agent::Agent;
-use crate::config::Config;
-use crate::lifecycle::Tasks;
-use crate::replica::Replica;
-use crate::snapshot::{ZOOKEEPER_FILE, files_in_use};
 
 const ROUND: Duration = Duration::from_secs(1);
 /// The time between two searches for the largest prefixes. Each visits all versions.

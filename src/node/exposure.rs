@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use access::Stage;
 use acl::{Level, Resolver, Resource};
+use base::lifecycle::Tasks;
+use http_api::{Backends, Guards, Options};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::endpoints::Servers;
-use crate::http::{Backends, Guards, Options};
-use crate::lifecycle::Tasks;
 
 /// Maximum number of addresses that the warning names.
 const NAMED_MAX: usize = 3;

@@ -1,13 +1,12 @@
 //! Gauges of the cluster's status. They are read from Raft and gossip only when a client reads the
 //! metrics, which costs less than updating them on every change.
 
-use model::{HostFigures, ServiceUse, Summary, Traffic};
+use base::model::{MemberStatus, ServerHealth};
+use base::telemetry::{Gauge, Metrics, UseGauge, UseSeries};
+use fleet_types::{HostFigures, ServiceUse, Summary, Traffic};
+use gossip::Gossip;
+use server::replica::Replica;
 use tokio::sync::watch;
-
-use crate::gossip::Gossip;
-use crate::model::{MemberStatus, ServerHealth};
-use crate::replica::Replica;
-use crate::telemetry::{Gauge, Metrics, UseGauge, UseSeries};
 
 /// Sets the gauges of the cluster membership, and on a server those of Raft, each time `metrics`
 /// are read.

@@ -6,20 +6,21 @@
 //! votes. With the same id in Raft, it could vote a second time in the same term.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use access::manage::IDENTITY_TAG;
+use base::atomic_file::AtomicFile;
+use base::model::{
+    COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus, SERVER_VERSION, VERSION_TAG,
+};
+use base::time;
+use config::Config;
+use overlay::{ENCRYPTING_FORMAT, NETWORKS_TAG};
 use uuid::Uuid;
 
 use super::NodeError;
 use super::local::LocalNode;
-use crate::config::Config;
-use crate::model::{
-    COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus, SERVER_VERSION, VERSION_TAG,
-};
-use crate::overlay::{ENCRYPTING_FORMAT, NETWORKS_TAG};
-use crate::time;
 
 /// The file of the node id in the data folder. Consul uses the same name.
 const NODE_ID_FILE: &str = "node-id";
@@ -40,7 +41,7 @@ pub(super) fn node_id(configured: Option<Uuid>, dir: &Path) -> Result<Uuid, Node
     let id = configured.or(stored).unwrap_or_else(Uuid::new_v4);
     if stored != Some(id) {
         let path = dir.join(NODE_ID_FILE);
-        store(&path, dir, &id.to_string()).map_err(|error| NodeError::file(path, &error))?;
+        store(&path, &id.to_string()).map_err(|error| NodeError::file(path, &error))?;
     }
     Ok(id)
 }
@@ -61,7 +62,7 @@ pub(super) fn raft_id(node_id: Uuid, dir: &Path) -> Result<u64, NodeError> {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let of_node = node_id.as_u64_pair().0;
             let id = if has_log(dir) { of_node } else { time::random() }.max(1);
-            let stored = store(&path, dir, &id.to_string());
+            let stored = store(&path, &id.to_string());
             stored.map(|()| id).map_err(|error| NodeError::file(path, &error))
         }
         Err(error) => Err(NodeError::file(path, &error)),
@@ -69,7 +70,7 @@ pub(super) fn raft_id(node_id: Uuid, dir: &Path) -> Result<u64, NodeError> {
 }
 
 /// Whether `dir` holds a Raft log. Only a server with a log can have voted.
-pub(super) fn has_log(dir: &Path) -> bool {
+pub fn has_log(dir: &Path) -> bool {
     dir.join(LOG_DIR).exists()
 }
 
@@ -96,7 +97,7 @@ pub(super) fn generation(dir: &Path) -> u64 {
         0
     });
     let generation = time::wall_millis().max(last.saturating_add(1));
-    if let Err(error) = store(&path, dir, &generation.to_string()) {
+    if let Err(error) = store(&path, &generation.to_string()) {
         tracing::warn!(file = %path.display(), %error, "cannot store the generation");
     }
     generation
@@ -116,15 +117,9 @@ pub(super) fn stored_id(dir: &Path) -> Result<Option<Uuid>, NodeError> {
     }
 }
 
-/// Replaces a small file in the folder `dir`. The text is written to another file, synced and
-/// renamed, so that a crash leaves either the old text or the new one.
-pub(super) fn store(path: &Path, dir: &Path, text: &str) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = std::fs::File::create(&new)?;
-    writeln!(file, "{text}")?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    std::fs::File::open(dir)?.sync_all()
+/// Replaces a file that has one line.
+pub fn store(path: &Path, text: &str) -> std::io::Result<()> {
+    AtomicFile::new(path).write(format!("{text}\n"))
 }
 
 /// This node as it announces itself to the other members.

@@ -9,12 +9,11 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 
+use container_dns::Handover;
 use listenfd::ListenFd;
 use nix::sys::socket::AddressFamily;
 use sd_notify::{NotifyState, notify, notify_with_fds};
 use socket2::{Socket, Type};
-
-use crate::container_dns::Handover;
 
 /// The sockets that systemd passes to this process.
 #[derive(Debug, Default)]

@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
+use base::seal::{Keyring, KeyringError, Verify};
+use config::Config;
+
 use super::NodeError;
-use crate::config::Config;
-use crate::seal::{Keyring, KeyringError, Verify};
 
 /// The keyring file in the data folder. Consul uses the same name.
 const FILE: &str = "serf/local.keyring";

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::{Shutdown, Tasks};
+use base::limits::LATE_ENDPOINTS_MAX;
+use base::telemetry::LastProblem;
+use config::Config;
 use futures::future::join_all;
 
 use super::endpoints::{self, Endpoint, Servers};
 use super::serve::API_STOP_MAX;
-use crate::config::Config;
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::limits::LATE_ENDPOINTS_MAX;
-use crate::telemetry::LastProblem;
 
 /// The time between two evaluations of the templates.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -5,16 +5,15 @@ use std::collections::VecDeque;
 
 use access::{Identity, InputLimits, LinkDenied, Stage};
 use acl::{Level, Resource};
+use agent::{Agent, restore_event, secure_event};
+use base::codec;
+use base::limits::SEAL_KEYS_MAX;
+use base::model::{Command, Event, Reply, Unavailable};
 use client::{Action, Credential, LinkCall, Response, Secret};
+use gossip::{DatacenterKeys, ForeignRequest, Gossip, KeyExchange, KeyringOperation};
 use parking_lot::Mutex;
+use server::replica::Replica;
 use uuid::Uuid;
-
-use crate::agent::{Agent, restore_event, secure_event};
-use crate::gossip::{DatacenterKeys, ForeignRequest, Gossip, KeyExchange, KeyringOperation};
-use crate::limits::SEAL_KEYS_MAX;
-use crate::model::{Command, Event, Reply, Unavailable};
-use crate::replica::Replica;
-use crate::{codec, http};
 
 /// Maximum length of a request for the gossip, in bytes. It holds the longest text that the HTTP API takes for a
 /// key, sealed with each key of a full ring.
@@ -40,9 +39,9 @@ impl LinkCalls {
         gossip: Gossip,
         agent: Agent,
         identity: Identity,
-        options: &http::Options,
+        options: &http_api::Options,
     ) -> Self {
-        let http::Options { value_bytes_max, session_ttl_min, .. } = *options;
+        let http_api::Options { value_bytes_max, session_ttl_min, .. } = *options;
         replica.limit_links(InputLimits { value_bytes_max, session_ttl_min });
         let datacenter = options.datacenter.clone();
         Self { replica, gossip, agent, identity, datacenter, challenges: Mutex::default() }

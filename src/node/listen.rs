@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixListener;
 
+use config::Config;
+use container_dns::Handover;
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -12,9 +14,6 @@ use super::NodeError;
 use super::datacenters::Port;
 use super::endpoints::{self, Endpoint, Sockets};
 use super::kept_ports::KeptPorts;
-use crate::config::Config;
-use crate::container_dns::Handover;
-use crate::gossip;
 
 /// How many connections may wait to be accepted at one port.
 pub(super) const BACKLOG: i32 = 1024;
@@ -59,7 +58,8 @@ pub(super) fn open(config: &Config) -> Result<Ports, NodeError> {
     Ok(Ports { peers, wan, gossip, clients, networks, containers })
 }
 
-pub(super) fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {
+/// A socket for this address that is not bound yet.
+pub fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(at), kind, None)?;
     socket.set_nonblocking(true)?;
     if kind == Type::STREAM {
@@ -69,7 +69,7 @@ pub(super) fn new_socket(kind: Type, at: SocketAddr) -> io::Result<Socket> {
 }
 
 /// Binds a socket. A TCP socket also begins to listen.
-pub(super) fn bind(socket: Socket, at: SocketAddr) -> io::Result<Socket> {
+pub fn bind(socket: Socket, at: SocketAddr) -> io::Result<Socket> {
     socket.bind(&at.into())?;
     if socket.r#type()? == Type::STREAM {
         socket.listen(BACKLOG)?;

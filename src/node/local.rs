@@ -4,13 +4,13 @@ use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use access::Identity;
+use base::seal::Keyring;
+use config::Config;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use super::certificates::Certificates;
 use super::{NodeError, identity, keyring, secure};
-use crate::config::Config;
-use crate::seal::Keyring;
 
 /// The data from which `options.rs` creates the options of each module.
 pub(super) struct LocalNode {

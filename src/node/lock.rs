@@ -13,7 +13,7 @@ const FILE: &str = "lock";
 
 /// The lock. Dropping it releases the folder.
 #[derive(Debug)]
-pub(super) struct FolderLock {
+pub struct FolderLock {
     _file: Option<File>,
 }
 
@@ -24,7 +24,7 @@ impl FolderLock {
     /// # Errors
     ///
     /// [`NodeError::File`] if another process has the lock, or if the file cannot be opened.
-    pub(super) fn take(dir: &Path) -> Result<Self, NodeError> {
+    pub fn take(dir: &Path) -> Result<Self, NodeError> {
         let path = dir.join(FILE);
         let file = open(&path).map_err(|error| NodeError::file(&path, &error))?;
         match file.try_lock() {

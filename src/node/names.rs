@@ -6,15 +6,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
+use base::lifecycle::{Shutdown, Tasks};
+use container_dns::{ContainerDns, ContainerNames, Handover};
+use dns::LocalNames;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use gossip::Gossip;
+use overlay::Overlay;
 
 use super::options;
-use crate::container_dns::{ContainerDns, ContainerNames, Handover};
-use crate::dns::LocalNames;
-use crate::gossip::Gossip;
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::overlay::Overlay;
 
 /// The names of the containers in the cluster's networks.
 struct OverlayNames(Overlay);

@@ -7,10 +7,10 @@ use std::future::pending;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use config::{Config, has_address, outward_addresses};
 use tokio::time::sleep;
 
 use super::systemd;
-use crate::config::{Config, has_address, outward_addresses};
 
 /// How often the addresses of the host are read.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);

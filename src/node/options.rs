@@ -11,32 +11,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Wire;
+use base::model::{Autopilot, Event, Node, host_port};
+use base::seal::Streams;
+use base::telemetry::Metrics;
+use config::{
+    AutopilotOptions, Config, HttpOptions, RecursorStrategy, WatchCursor, WatchHandler,
+    WatchOptions, environment, host_name,
+};
 use serde_json::Value;
+use server::replica;
+use server::replica::Replica;
 use tokio::net::lookup_host;
 use tokio::sync::mpsc;
 
 use super::debug_config::debug_config;
 use super::local::LocalNode;
 use super::{NodeError, identity};
-use crate::config::{
-    AutopilotOptions, Config, HttpOptions, RecursorStrategy, WatchCursor, WatchHandler,
-    WatchOptions, environment, host_name,
-};
-use crate::model::{Autopilot, Event, Node, host_port};
-use crate::replica::{self, Replica};
-use crate::seal::Streams;
-use crate::telemetry::Metrics;
-use crate::{agent, client, dns, gossip, http};
-use crate::{docker, overlay};
 
 /// Where the namespaces of the networks are mounted.
 pub(super) const NETWORKS_FOLDER: &str = "/run/portolan/networks";
 
 /// The pause between two heartbeats of a leader, if `raft_multiplier` is 1.
-pub(super) const HEARTBEAT: Duration = Duration::from_millis(100);
+pub const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The minimum and the maximum election timeout, if `raft_multiplier` is 1. A server starts an
 /// election when it has received no message from a leader for a random time between the two.
-pub(super) const ELECTION: (Duration, Duration) =
+pub const ELECTION: (Duration, Duration) =
     (Duration::from_millis(900), Duration::from_millis(1400));
 
 /// The port of a recursor whose configured address has no port.
@@ -353,9 +352,9 @@ fn seconds(seconds: u32) -> Duration {
 }
 
 /// The options of the HTTP API.
-pub(super) fn http(local: &LocalNode) -> http::Options {
+pub(super) fn http(local: &LocalNode) -> http_api::Options {
     let config = &local.config;
-    http::Options {
+    http_api::Options {
         datacenter: config.datacenter.clone(),
         node_name: config.node_name.clone(),
         node_id: local.id.to_string(),
@@ -385,10 +384,10 @@ pub(super) fn http(local: &LocalNode) -> http::Options {
 }
 
 /// The settings for requests that not every client may send.
-pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guards {
+pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http_api::Guards {
     let engine = environment().docker_host;
     let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
-    http::Guards {
+    http_api::Guards {
         is_admin_socket: false,
         is_tls: false,
         verifies_clients: local.config.tls.https.verify_incoming,
@@ -413,11 +412,11 @@ pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http::Guar
 }
 
 /// Which requests the HTTP API refuses because of their path or their network.
-fn access(config: &HttpOptions) -> http::Access {
+fn access(config: &HttpOptions) -> http_api::Access {
     let networks = config.allow_write_http_from.iter();
-    http::Access {
+    http_api::Access {
         blocked: config.block_endpoints.clone(),
-        writers: networks.map(|(address, bits)| http::Network::new(*address, *bits)).collect(),
+        writers: networks.map(|(address, bits)| http_api::Network::new(*address, *bits)).collect(),
     }
 }
 
@@ -438,12 +437,12 @@ fn gauge_host(config: &Config) -> Option<String> {
 mod tests {
     use std::path::PathBuf;
 
+    use base::seal::Keyring;
     use tokio::runtime::Handle;
     use uuid::Uuid;
 
     use super::*;
-    use crate::node::secure;
-    use crate::seal::Keyring;
+    use crate::secure;
 
     /// The expected addresses are those that Consul 1.8.7 returns at `/v1/catalog/nodes` for the
     /// same configuration.
@@ -457,7 +456,7 @@ mod tests {
             configured: None,
             config: config(fragment),
             identity: own.clone(),
-            certificates: crate::node::certificates::Certificates::load(&config("")).unwrap(),
+            certificates: crate::certificates::Certificates::load(&config("")).unwrap(),
             id: Uuid::nil(),
             raft_id: 1,
             generation: 1,

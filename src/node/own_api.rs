@@ -3,11 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::{Arc, Weak};
 
+use agent::OwnApi;
+use config::ListenAddress;
+use http_server::Listener;
 use parking_lot::Mutex;
-
-use crate::agent::OwnApi;
-use crate::config::ListenAddress;
-use crate::http::Listener;
 
 /// The addresses of all listeners. Cheap to clone.
 #[derive(Clone, Default)]

@@ -1,8 +1,10 @@
 //! Locks the data folder of a stopped server, and lets its replica recover a lost quorum.
 
+use server::replica;
+use server::replica::{RecoverError, RecoverOptions, RecoveryReport};
+
 use super::lock::FolderLock;
 use super::{NodeError, identity};
-use crate::replica::{self, RecoverError, RecoverOptions, RecoveryReport};
 
 /// Reads the data folder of a stopped server and, with [`replica::RecoverMode::Write`], rewrites the
 /// membership in its log.

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use agent::{Agent, is_secure_event, restore_event};
+use base::lifecycle::Shutdown;
+use base::model::{Event, MemberList};
+use gossip::Gossip;
 use tokio::sync::{Notify, mpsc, watch};
-
-use crate::agent::{Agent, is_secure_event, restore_event};
-use crate::gossip::Gossip;
-use crate::lifecycle::Shutdown;
-use crate::model::{Event, MemberList};
 
 /// Passes events from gossip to the local agent. Also makes the agent compare its services with the
 /// catalog when this member's generation rises while the node runs. A higher generation means that

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use base::telemetry::LogHandle;
+use config::{Config, OptionValues};
+use server::replica::Replica;
+
 use super::definitions::Definitions;
 use super::signals::{Received, Signals};
 use super::start::Node;
 use super::{NodeError, options, systemd};
-use crate::config::{Config, OptionValues};
-use crate::replica::Replica;
-use crate::telemetry::LogHandle;
 
 /// What a reload needs beside the node.
 pub(super) struct Reloading<'a> {

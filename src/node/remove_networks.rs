@@ -2,9 +2,9 @@
 
 use std::{fs, io};
 
+use docker::{Removal, RemovalError};
+
 use super::options::NETWORKS_FOLDER;
-use crate::docker::{self, Removal, RemovalError};
-use crate::{overlay, plugin_proxy};
 
 /// Why networks stay on this host.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! The node's role in the cluster: a server with a replica of the data, or a client of the servers.
 
-use crate::client::{Client, Remote};
-use crate::replica::Replica;
+use client::Client;
+use server::replica::Replica;
 
 /// How this node reads and writes the cluster's data.
 pub(super) enum Role {
@@ -62,3 +62,6 @@ impl Role {
         }
     }
 }
+
+/// Sends requests to the servers, for an agent without a replica.
+pub(super) type Remote = client::Remote<server::replica::ServerClient>;

@@ -3,6 +3,9 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use agent::{Scripts, raise_open_files_limit};
+use base::telemetry::{LogHandle, LogMonitor, LogOptions, LogRotation, init_logs};
+use config::Config;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 
@@ -16,10 +19,6 @@ use super::reload::Reloading;
 use super::serve::Afterwards;
 use super::start::Node;
 use super::{NodeError, identity, keyring, options, secure, systemd};
-use crate::agent::{Scripts, raise_open_files_limit};
-use crate::config::Config;
-use crate::gossip;
-use crate::telemetry::{LogHandle, LogMonitor, LogOptions, LogRotation, init_logs};
 
 /// Checks a configuration in the same way as a starting node, but starts nothing. As in Consul, checks
 /// may run programs, because the command line of the agent may allow this.
@@ -50,7 +49,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
             bytes: asked.bytes,
             age: asked.age,
             keep: asked.keep,
-            wall: crate::time::wall_millis,
+            wall: base::time::wall_millis,
         }),
     };
     #[cfg(feature = "failpoints")]
@@ -79,7 +78,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
                 super::close_kept_ports();
             }
             if let Some(folder) = &data_dir {
-                super::full_disk::note(folder);
+                base::full_disk::note(folder);
             }
             // If standard error is closed, only the exit code reports the failure.
             drop(writeln!(std::io::stderr().lock(), "==> {error}"));
@@ -92,7 +91,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
 ///
 /// Raft's tasks are short and wake each other, which costs least on one thread. This thread runs
 /// nothing else, so a long answer of the HTTP API or the DNS server does not delay heartbeats.
-pub(super) fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
+pub fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
     let raft =
         || Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build();
     Ok((Runtime::new()?, server.then(raft).transpose()?))

@@ -8,20 +8,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use access::{Identity, Problem};
+use base::lifecycle::{Shutdown, Tasks};
+use client::Rejection;
 use controller::alerts::Alerter;
 use controller::{Admin, Leader};
+use fleet_types::Summary;
 use host::ingress::EntryHost;
 use host::{Docker, DockerOptions, HostAgent};
-use model::Summary;
+use overlay::{Directory, Overlay};
 use tokio::sync::watch;
 
 use super::gauges;
 use super::local::LocalNode;
 use super::start::Core;
 use super::tunnels::Tunnels;
-use crate::client::Rejection;
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::overlay::{Directory, Overlay};
 
 /// On a server, starts the leader and the alerts, and returns what carries out the commands of administrators. `tasks`
 /// must end before the store does.
@@ -85,7 +85,7 @@ pub(super) fn start_host(
         node_id: id.clone(),
         node_name: name.clone(),
         overlay: overlay.clone(),
-        engine_runs: Some(crate::docker::engine_runs),
+        engine_runs: Some(docker::engine_runs),
         // `agent -dev` doesn't know the projects of its earlier runs, or of another agent on this Engine.
         image_delay: local.config.docker.remove_images_after.filter(|_| !local.config.dev),
     });
@@ -96,7 +96,7 @@ pub(super) fn start_host(
         name: name.clone(),
         folder: data_dir.join("ingress"),
         overlay,
-        engine_runs: crate::docker::engine_runs,
+        engine_runs: docker::engine_runs,
     };
     spawn_with_identity(local, tasks, |shutdown| entry.run(shutdown));
     let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };

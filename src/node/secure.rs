@@ -10,14 +10,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use access::{Identity, Options, Problem, TlsOptions, stored_role};
+use agent::Agent;
+use base::limits::FIRST_SERVERS;
+use base::seal::Keyring;
+use client::Role;
+use config::Config;
 use uuid::Uuid;
 
 use super::{NodeError, identity, systemd};
-use crate::agent::Agent;
-use crate::client::Role;
-use crate::config::Config;
-use crate::limits::FIRST_SERVERS;
-use crate::seal::Keyring;
 
 const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 

@@ -9,12 +9,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use base::limits::LEAVE_GRACE;
+use http_api::LeaveRequest;
+
 use super::reload::Reloading;
 use super::signals::{Received, Signals};
 use super::start::Node;
 use super::{NodeError, systemd};
-use crate::http::LeaveRequest;
-use crate::limits::LEAVE_GRACE;
 
 /// How long the HTTP API and the DNS server may take to finish their last requests.
 pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);

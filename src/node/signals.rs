@@ -4,7 +4,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal that this process handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Received {
+pub enum Received {
     /// SIGTERM: stop.
     Terminate,
     /// SIGINT: stop.
@@ -14,14 +14,15 @@ pub(super) enum Received {
 }
 
 /// Receives the signals that arrive after this value was created.
-pub(super) struct Signals {
+pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     reload: Signal,
 }
 
 impl Signals {
-    pub(super) fn new() -> std::io::Result<Self> {
+    /// Begins to catch the signals.
+    pub fn new() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -30,7 +31,7 @@ impl Signals {
     }
 
     /// Waits for the next signal. No signal is lost if the future is dropped.
-    pub(super) async fn next(&mut self) -> Received {
+    pub async fn next(&mut self) -> Received {
         tokio::select! {
             _ = self.terminate.recv() => Received::Terminate,
             _ = self.interrupt.recv() => Received::Interrupt,

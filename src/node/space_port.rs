@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use acl::Resolver;
 use base::space::{Machine, Replicated as _};
+use config::{AddressList, ListenAddress};
+use server::replica::Replica;
 use socket2::Type;
 
 use super::{NodeError, listen};
-use crate::config::{AddressList, ListenAddress};
-use crate::replica::Replica;
 
 /// How often a closed port looks whether it can open.
 const WAIT_PERIOD: Duration = Duration::from_millis(50);

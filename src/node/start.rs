@@ -8,7 +8,23 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use access::Follower;
+use agent::{Agent, Watches, publish_coordinates};
+use base::lifecycle::Tasks;
+use base::limits::{
+    EVENTS_WAITING_MAX, LEAVES_WAITING_MAX, METRIC_STREAMS_MAX, RELOADS_WAITING_MAX,
+    REMOVALS_WAITING_MAX,
+};
+use base::model::{MemberList, MemberStatus};
+use base::telemetry::{LogMonitor, Metrics};
+use client::Client;
 use controller::overview::Mirror;
+use dns::DnsServer;
+use gossip::Gossip;
+use http_api::{Backends, LeaveRequest, ReloadRequest};
+use memory::release_after_bursts;
+use overlay::{Directory, Overlay};
+use server::replica;
+use server::replica::ServerClient;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -17,28 +33,12 @@ use super::datacenters::Wan;
 use super::definitions::Definitions;
 use super::endpoints::{self, Endpoint, Servers, Sockets};
 use super::local::LocalNode;
-use super::role::Role;
+use super::role::{Remote, Role};
 use super::tunnels::Tunnels;
 use super::{
     NodeError, admin_socket, gauges, late_endpoints, listen, names, options, relay, scheduling,
     systemd, tokens,
 };
-use crate::agent::{Agent, Watches, publish_coordinates};
-use crate::client::{Client, Remote};
-use crate::dns::DnsServer;
-use crate::docker;
-use crate::gossip::{self, Gossip};
-use crate::http::{self, Backends, LeaveRequest, ReloadRequest};
-use crate::lifecycle::Tasks;
-use crate::limits::{
-    EVENTS_WAITING_MAX, LEAVES_WAITING_MAX, METRIC_STREAMS_MAX, RELOADS_WAITING_MAX,
-    REMOVALS_WAITING_MAX,
-};
-use crate::memory::release_after_bursts;
-use crate::model::{MemberList, MemberStatus};
-use crate::overlay::{self, Directory, Overlay};
-use crate::replica::{self, ServerClient};
-use crate::telemetry::{LogMonitor, Metrics};
 
 /// The modules that the HTTP API and the DNS server depend on.
 pub(super) struct Core {
@@ -172,7 +172,7 @@ impl Node {
             leave,
             reload,
             stopping: api_tasks.shutdown(),
-            cache: http::Cache::new(client.clone(), &api_tasks),
+            cache: http_api::Cache::new(client.clone(), &api_tasks),
             tasks: api_tasks.clone(),
             monitor,
             streams: Arc::new(Semaphore::new(METRIC_STREAMS_MAX)),

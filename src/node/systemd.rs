@@ -6,12 +6,11 @@
 
 use std::io;
 
+use base::lifecycle::Shutdown;
 use sd_notify::{NotifyState, notify, watchdog_enabled};
 
-use crate::lifecycle::Shutdown;
-
 /// Reports that the node serves requests, at the start and after a reload.
-pub(super) fn report_ready() {
+pub fn report_ready() {
     report(notify(&[NotifyState::Ready]));
 }
 
@@ -22,7 +21,7 @@ pub(super) fn report_reloading() {
 }
 
 /// Reports that the node stops.
-pub(super) fn report_stopping() {
+pub fn report_stopping() {
     report(notify(&[NotifyState::Stopping]));
 }
 
@@ -33,7 +32,7 @@ pub(super) fn is_watched() -> bool {
 
 /// Reports that the node is alive, twice in each period of the service manager's watchdog. If the
 /// reports end, the service manager restarts the node.
-pub(super) async fn feed_watchdog(mut shutdown: Shutdown) {
+pub async fn feed_watchdog(mut shutdown: Shutdown) {
     let Some(period) = watchdog_enabled() else { return };
     let mut ticks = tokio::time::interval(period / 2);
     loop {

@@ -1,13 +1,13 @@
 //! Starts what this agent knows about tokens, and gives DNS the rights of its token.
 
 use acl::{AgentToken, Resolver};
+use agent::Agent;
+use base::lifecycle::Tasks;
+use client::{Client, Credential};
+use dns::DnsServer;
 
 use super::NodeError;
 use super::local::LocalNode;
-use crate::agent::Agent;
-use crate::client::{Client, Credential};
-use crate::dns::DnsServer;
-use crate::lifecycle::Tasks;
 
 /// Reads the saved tokens, and follows the servers from now on.
 pub(super) fn start(

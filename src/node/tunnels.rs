@@ -11,15 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Identity, Stage};
+use base::lifecycle::Tasks;
+use base::model::{MemberStatus, host_port};
+use client::{Client, Collection, Lease, LeaseOptions, ServerClientOptions};
+use config::environment;
 use engines::Engines;
 use engines::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use gossip::Gossip;
 use host::volumes::Keeper;
 use host::{FileKeeper, LogKeeper};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use server::replica::{Replica, ServerClient};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -27,12 +33,6 @@ use tokio::time::{sleep, timeout};
 use super::local::LocalNode;
 use super::options;
 use super::start::Core;
-use crate::client::{Client, Collection, Lease, LeaseOptions, ServerClientOptions};
-use crate::config::environment;
-use crate::gossip::Gossip;
-use crate::lifecycle::Tasks;
-use crate::model::{MemberStatus, host_port};
-use crate::replica::{Replica, ServerClient};
 
 /// How long a server waits for a called host, including its own writes to the store.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

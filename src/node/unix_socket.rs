@@ -5,15 +5,15 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
+use config::UnixSockets;
 use nix::unistd::{Group, User};
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::UnixListener;
 
 use super::listen::BACKLOG;
-use crate::config::UnixSockets;
 
 /// The file of a socket. Dropping this value removes the file.
-pub(super) struct SocketFile(PathBuf);
+pub struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
@@ -22,7 +22,7 @@ impl Drop for SocketFile {
 }
 
 /// Opens the socket. It accepts connections only after it has its owner and its permissions.
-pub(super) fn open(path: &Path, options: &UnixSockets) -> io::Result<(UnixListener, SocketFile)> {
+pub fn open(path: &Path, options: &UnixSockets) -> io::Result<(UnixListener, SocketFile)> {
     let user = id("user", options.user.as_deref(), |name| {
         Ok(User::from_name(name)?.map(|user| user.uid.as_raw()))
     })?;

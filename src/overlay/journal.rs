@@ -2,11 +2,12 @@
 //! gets its answers also while the store can't be reached.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::{self};
+use std::io::{self};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
+use base::atomic_file::{AtomicFile, Synced};
 use base::model::SessionId;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -262,10 +263,7 @@ impl Journal {
     /// Replaces the file. It is not synced, because a power failure also ends all containers.
     pub(super) fn write(&self, state: &State) -> io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        let new = file.with_extension("new");
-        let mut written = File::create(&new)?;
-        written.write_all(&serde_json::to_vec(state)?)?;
-        fs::rename(&new, file)
+        AtomicFile::new(file).synced(Synced::Nothing).write(serde_json::to_vec(state)?)
     }
 }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use overlay::{AGENT_SOCKET, ENGINE_SOCKET};
 use reqwest::Client;
 
 use super::stand_in::IS_STAND_IN;
-use crate::overlay::{AGENT_SOCKET, ENGINE_SOCKET};
 
 /// How long the agent may take for a call that it answers without any work.
 const PROBE_MAX: Duration = Duration::from_secs(1);

@@ -8,8 +8,10 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use base::telemetry::{LogOptions, init_logs};
 use bytes::Bytes;
 use listenfd::ListenFd;
+use overlay::AGENT_SOCKET;
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
@@ -18,8 +20,6 @@ use tokio::time::{Instant, sleep};
 use super::agent::{Agent, Probe};
 use super::outage::{Outage, Service};
 use super::stand_in;
-use crate::overlay::AGENT_SOCKET;
-use crate::telemetry::{LogOptions, init_logs};
 
 /// The pause between two attempts of a call that waits.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);

@@ -10,10 +10,9 @@ use axum::Router;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use overlay::handshake;
 use serde_json::{Value, json};
 use tokio::net::UnixListener;
-
-use crate::overlay::handshake;
 
 /// A call that an agent doesn't have.
 pub(super) const IS_STAND_IN: &str = "Portolan.IsStandIn";

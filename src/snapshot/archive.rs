@@ -19,7 +19,7 @@ pub(super) const SUMS: &str = "SHA256SUMS";
 
 /// Why an archive cannot be restored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ArchiveError {
+pub enum ArchiveError {
     /// The archive is incomplete, or it is not compressed with gzip.
     #[error("failed to decompress snapshot: {0}")]
     Gzip(String),
@@ -65,22 +65,22 @@ pub(crate) enum ArchiveError {
 /// The content of `meta.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Meta {
-    pub(crate) version: u64,
+pub struct Meta {
+    pub version: u64,
     #[serde(rename = "ID")]
-    pub(crate) id: String,
-    pub(crate) index: u64,
-    pub(crate) term: u64,
+    pub id: String,
+    pub index: u64,
+    pub term: u64,
     /// The size of `state.bin` in bytes; 0 if the writer did not store it.
     #[serde(default)]
-    pub(crate) size: u64,
+    pub size: u64,
     /// The files of the keyspaces with their sizes in bytes, which [`inspect`] adds.
     #[serde(skip)]
-    pub(crate) spaces: Vec<(&'static str, u64)>,
+    pub spaces: Vec<(&'static str, u64)>,
 }
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
-pub(crate) fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
+pub fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
     let (meta, files) = read(archive, &mut [io::sink(); 4], usize::MAX / 2, 0)?;
     let size = files.get(STATE).map_or(0, |file| file.length);
     let invalid =

@@ -5,38 +5,37 @@
 
 use std::io::{self, Cursor, Read};
 
-use base::space::{Machine, Replicated as _, Rows};
+use base::model::{SpaceRefusal, SpaceRow, Unavailable};
+use base::space::{Keyspaces, Machine, Replicated as _, Rows};
 use bytes::{Buf as _, Bytes};
 use etcd_v2::Tree;
 use etcd_v3::Keyspace;
 
 use super::archive::ArchiveError;
-use crate::model::{SpaceRefusal, SpaceRow, Unavailable};
-use crate::replica::Replica;
 
 pub(super) const MAGIC: &[u8] = b"portolan rows 1\n";
 const V3: &str = "etcd.bin";
 const V2: &str = "etcd-v2.bin";
-pub(crate) const ZOOKEEPER_FILE: &str = "zookeeper.bin";
+pub const ZOOKEEPER_FILE: &str = "zookeeper.bin";
 pub(super) const SPACE_FILES: [&str; 3] = [V3, V2, ZOOKEEPER_FILE];
 
 /// Maximum length of the file of a keyspace, and of an archive with such files, in bytes. It is twice the
 /// largest quota that etcd recommends. Both are in memory during a restore, so only administrators get this limit.
-pub(crate) const SPACE_BYTES_MAX: usize = 16 << 30;
+pub const SPACE_BYTES_MAX: usize = 16 << 30;
 
 /// The files that a full backup would have now.
-pub(crate) fn files_in_use(replica: &Replica) -> Vec<&'static str> {
+pub fn files_in_use(replica: &impl Keyspaces) -> Vec<&'static str> {
     let progress = [
-        replica.space::<Keyspace>().subscribe(),
-        replica.space::<Tree>().subscribe(),
-        replica.space::<zookeeper_tree::Tree>().subscribe(),
+        replica.keyspace::<Keyspace>().subscribe(),
+        replica.keyspace::<Tree>().subscribe(),
+        replica.keyspace::<zookeeper_tree::Tree>().subscribe(),
     ];
     let all = SPACE_FILES.into_iter().zip(progress);
     all.filter(|(_, progress)| progress.borrow().changes > 0).map(|(name, _)| name).collect()
 }
 
 /// A keyspace at one moment.
-pub(crate) struct SavedSpace {
+pub struct SavedSpace {
     pub(super) name: &'static str,
     /// The same bytes twice, because tar needs the length first.
     pub(super) content: [Encoder; 2],
@@ -44,11 +43,11 @@ pub(crate) struct SavedSpace {
 
 impl SavedSpace {
     /// Takes the keyspaces in use. The caller has waited for the consistency that it needs.
-    pub(crate) fn all(replica: &Replica, pause: fn()) -> Vec<Self> {
+    pub fn all(replica: &impl Keyspaces, pause: fn()) -> Vec<Self> {
         let save = |name| match name {
-            V3 => Self::of(name, &*replica.space::<Keyspace>().read(), pause),
-            V2 => Self::of(name, &*replica.space::<Tree>().read(), pause),
-            _ => Self::of(name, &*replica.space::<zookeeper_tree::Tree>().read(), pause),
+            V3 => Self::of(name, &*replica.keyspace::<Keyspace>().read(), pause),
+            V2 => Self::of(name, &*replica.keyspace::<Tree>().read(), pause),
+            _ => Self::of(name, &*replica.keyspace::<zookeeper_tree::Tree>().read(), pause),
         };
         files_in_use(replica).into_iter().map(save).collect()
     }
@@ -93,8 +92,8 @@ impl Read for Encoder {
 
 /// The file of a keyspace from an archive. It yields the rows.
 #[derive(Clone)]
-pub(crate) struct SpaceFile {
-    pub(crate) name: &'static str,
+pub struct SpaceFile {
+    pub name: &'static str,
     rest: Bytes,
 }
 
@@ -113,14 +112,14 @@ impl SpaceFile {
     }
 
     /// Replaces the keyspace, whatever it has.
-    pub(crate) async fn restore(
+    pub async fn restore(
         self,
-        replica: &Replica,
+        replica: &impl Keyspaces,
     ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
         match self.name {
-            V3 => replica.space::<Keyspace>().restore(self, true).await,
-            V2 => replica.space::<Tree>().restore(self, true).await,
-            _ => replica.space::<zookeeper_tree::Tree>().restore(self, true).await,
+            V3 => replica.restore_keyspace::<Keyspace>(self, true).await,
+            V2 => replica.restore_keyspace::<Tree>(self, true).await,
+            _ => replica.restore_keyspace::<zookeeper_tree::Tree>(self, true).await,
         }
     }
 }

@@ -1,17 +1,18 @@
 //! Portolan's format of `state.bin`: a magic line, then the parts of a [`Backup`].
 
+use base::model::Backup;
+use base::{codec, limits};
+
 use super::archive::{self, ArchiveError, Pausing};
 use super::consul::{self, LeftOut};
 use super::spaces::{SPACE_FILES, SpaceFile};
-use crate::model::Backup;
-use crate::{codec, limits};
 
 /// The first line of `state.bin`.
 pub(super) const MAGIC: &[u8] = b"portolan state 2\n";
 
 /// Encodes `state.bin`: the magic line, then the parts of the backup. Four bytes before each part
 /// contain its length.
-pub(crate) fn state_bytes(backup: &Backup, pause: fn()) -> Vec<u8> {
+pub fn state_bytes(backup: &Backup, pause: fn()) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     for part in backup.parts(limits::BACKUP_PART_BYTES) {
         pause();
@@ -24,20 +25,16 @@ pub(crate) fn state_bytes(backup: &Backup, pause: fn()) -> Vec<u8> {
 }
 
 /// The content of an archive.
-pub(crate) struct Unpacked {
-    pub(crate) backup: Backup,
+pub struct Unpacked {
+    pub backup: Backup,
     /// How many of Consul's records were not imported.
-    pub(crate) left_out: LeftOut,
-    pub(crate) spaces: Vec<SpaceFile>,
+    pub left_out: LeftOut,
+    pub spaces: Vec<SpaceFile>,
 }
 
 /// Checks the checksums of an archive of Portolan or Consul, and decodes it. With its keyspaces, it may exceed
 /// the limit of the state by `more_max` bytes.
-pub(crate) fn unpack(
-    packed: &[u8],
-    more_max: usize,
-    pause: fn(),
-) -> Result<Unpacked, ArchiveError> {
+pub fn unpack(packed: &[u8], more_max: usize, pause: fn()) -> Result<Unpacked, ArchiveError> {
     let (mut contents, max) =
         (<[Vec<u8>; 4]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
     let (_, files) = archive::read(Pausing(packed, pause), &mut contents, max, more_max)?;

@@ -2,6 +2,10 @@
 
 use std::io::{Read as _, Write as _};
 
+use base::model::{
+    Autopilot, Backup, Check, Index, KvEntry, Node, NodeCoordinate, PreparedId, PreparedQuery,
+    PreparedService, PreparedTemplate, Server, Service,
+};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -9,11 +13,8 @@ use flate2::write::GzEncoder;
 use super::archive::{ArchiveError, FILE_BYTES_MAX, META, STATE, SUMS};
 use super::consul::LeftOut;
 use super::state::{MAGIC, state};
+use super::testing::archive_of;
 use super::write::{Peers, meta_json, pack, packed, sum};
-use crate::model::{
-    Autopilot, Backup, Check, Index, KvEntry, Node, NodeCoordinate, PreparedId, PreparedQuery,
-    PreparedService, PreparedTemplate, Server, Service,
-};
 
 fn unpack(archive: &[u8]) -> Result<(Backup, LeftOut), ArchiveError> {
     super::unpack(archive, 0, || {}).map(|all| (all.backup, all.left_out))
@@ -23,32 +24,6 @@ fn gzip(plain: &[u8]) -> Vec<u8> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
     packer.write_all(plain).unwrap();
     packer.finish().unwrap()
-}
-
-/// Packs files into an archive.
-pub(crate) fn archive_of(files: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-    for (name, bytes) in files {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(bytes.len() as u64);
-        header.set_mode(0o600);
-        header.set_cksum();
-        tar.append_data(&mut header, name, *bytes).unwrap();
-    }
-    tar.into_inner().unwrap().finish().unwrap()
-}
-
-/// A valid archive with this `state.bin`.
-pub(crate) fn valid(state: &[u8]) -> Vec<u8> {
-    let size = state.len();
-    let meta = format!(r#"{{"Version":1,"ID":"2-5-9","Index":5,"Term":2,"Size":{size}}}"#);
-    let (a, b) = (sum(meta.as_bytes(), || {}), sum(state, || {}));
-    let sums = format!("{a}  meta.json\n{b}  state.bin\n");
-    archive_of(&[
-        ("meta.json", meta.as_bytes()),
-        ("state.bin", state),
-        ("SHA256SUMS", sums.as_bytes()),
-    ])
 }
 
 fn backup() -> Backup {

@@ -5,7 +5,8 @@
 
 use std::io::{self, Read as _, Write};
 
-use base::space::Rows;
+use base::model::{SpaceRefusal, Unavailable};
+use base::space::{Keyspaces, Rows};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
@@ -15,12 +16,10 @@ use zookeeper_tree::Tree;
 
 use super::archive;
 use super::spaces::{Encoder, MAGIC, SPACE_BYTES_MAX, SpaceFile, ZOOKEEPER_FILE};
-use crate::model::{SpaceRefusal, Unavailable};
-use crate::replica::Replica;
 
 /// Why a tree was not imported.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ImportError {
+pub enum ImportError {
     #[error("the tree is damaged, or of a later version")]
     Damaged,
     #[error(
@@ -34,21 +33,21 @@ pub(crate) enum ImportError {
 }
 
 /// Encodes the rows of a tree for [`import_tree`].
-pub(crate) fn encode_rows(rows: Rows) -> Vec<u8> {
+pub fn encode_rows(rows: Rows) -> Vec<u8> {
     let mut bytes = Vec::new();
     Encoder::new(rows, || ()).read_to_end(&mut bytes).expect("a row is far below four gigabytes");
     bytes
 }
 
 /// Makes a backup that has only the tree.
-pub(crate) fn pack_tree(rows: Rows) -> io::Result<Vec<u8>> {
+pub fn pack_tree(rows: Rows) -> io::Result<Vec<u8>> {
     let mut file = GzEncoder::new(Vec::new(), Compression::fast());
     io::copy(&mut Encoder::new(rows, || ()), &mut file)?;
     file.finish()
 }
 
 /// Whether a file begins like a result of [`pack_tree`].
-pub(crate) fn is_packed_tree(file: &[u8]) -> bool {
+pub fn is_packed_tree(file: &[u8]) -> bool {
     let mut start = [0; MAGIC.len()];
     GzDecoder::new(file).read_exact(&mut start).is_ok() && start == MAGIC
 }
@@ -73,13 +72,13 @@ fn unpack_tree(file: Bytes) -> Result<Bytes, ImportError> {
 }
 
 /// Replaces the tree, at once or not at all. Without `overwrite`, a tree that has data is refused.
-pub(crate) async fn import_tree(
-    replica: &Replica,
+pub async fn import_tree(
+    replica: &impl Keyspaces,
     file: &Bytes,
     overwrite: bool,
 ) -> Result<(), ImportError> {
     let file = file.clone();
     let encoded = blocking(move || unpack_tree(file)).await.ok().ok_or(ImportError::Damaged)??;
     let rows = SpaceFile::decode(ZOOKEEPER_FILE, &encoded).ok().ok_or(ImportError::Damaged)?;
-    Ok(replica.space::<Tree>().restore(rows, overwrite).await??)
+    Ok(replica.restore_keyspace::<Tree>(rows, overwrite).await??)
 }

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use base::model::{Backup, Server};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
@@ -12,18 +13,17 @@ use sha2::{Digest as _, Sha256};
 use super::archive::{META, Pausing, STATE, SUMS};
 use super::spaces::SavedSpace;
 use super::state::state_bytes;
-use crate::model::{Backup, Server};
 
 /// The facts about the saved cluster that `meta.json` contains.
-pub(crate) struct Peers {
+pub struct Peers {
     /// The servers of the cluster.
-    pub(crate) servers: Vec<Server>,
+    pub servers: Vec<Server>,
     /// The term of Raft.
-    pub(crate) term: u64,
+    pub term: u64,
     /// The index of the store.
-    pub(crate) index: u64,
+    pub index: u64,
     /// When the snapshot was made, in seconds since 1970 by this host's clock.
-    pub(crate) seconds: u64,
+    pub seconds: u64,
 }
 
 #[derive(Serialize)]
@@ -56,17 +56,12 @@ struct ServerJson<'a> {
 }
 
 /// Makes the archive of a backup.
-pub(crate) fn pack(
-    backup: &Backup,
-    spaces: Vec<SavedSpace>,
-    peers: &Peers,
-    pause: fn(),
-) -> Vec<u8> {
+pub fn pack(backup: &Backup, spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
     packed(&state_bytes(backup, pause), spaces, peers, pause)
 }
 
 /// Makes the archive of an encoded state, see [`state_bytes`].
-pub(crate) fn packed(state: &[u8], spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
+pub fn packed(state: &[u8], spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
     let mut meta = meta_json(peers, state.len());
     meta.push(b'\n');
     let mut sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta, pause), sum(state, pause));

@@ -77,9 +77,9 @@ pub(crate) struct Agent {
     #[serde(default)]
     pub(crate) problems: OwnProblems,
     pub(crate) identity: Option<OwnIdentity>,
-    pub(crate) etcd: Option<model::etcd::EtcdUsage>,
+    pub(crate) etcd: Option<fleet_types::etcd::EtcdUsage>,
     #[serde(rename = "ZooKeeper")]
-    pub(crate) zookeeper: Option<model::zookeeper::ZooKeeperUsage>,
+    pub(crate) zookeeper: Option<fleet_types::zookeeper::ZooKeeperUsage>,
     #[serde(default)]
     pub(crate) debug_config: serde_json::Value,
 }

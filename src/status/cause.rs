@@ -131,7 +131,7 @@ impl fmt::Display for Cause {
 fn prefixes(largest: &[(String, u64)]) -> String {
     let named: Vec<_> = largest
         .iter()
-        .map(|(prefix, bytes)| format!("{prefix} ({})", model::backups::size(*bytes)))
+        .map(|(prefix, bytes)| format!("{prefix} ({})", fleet_types::backups::size(*bytes)))
         .collect();
     if named.is_empty() { String::new() } else { format!(". Most is used by {}", named.join(", ")) }
 }

@@ -1,8 +1,8 @@
 //! The use of etcd's keyspaces, and their problems (pure).
 
 use base::model::PROBLEM_META;
-use model::backups::size;
-use model::etcd::{EtcdProblem, EtcdUsage};
+use fleet_types::backups::size;
+use fleet_types::etcd::{EtcdProblem, EtcdUsage};
 
 use super::cause::Cause;
 use super::problems::{Problem, Urgency};

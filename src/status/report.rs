@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use model::Summary;
-use model::outcome::LastDeployment;
+use fleet_types::Summary;
+use fleet_types::outcome::LastDeployment;
 use serde::de::DeserializeOwned;
 
 use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
@@ -67,9 +67,9 @@ pub struct Report {
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
     /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
-    pub etcd: Option<model::etcd::EtcdUsage>,
+    pub etcd: Option<fleet_types::etcd::EtcdUsage>,
     /// What ZooKeeper's tree uses, if the agent is a server that has the port or a tree.
-    pub zookeeper: Option<model::zookeeper::ZooKeeperUsage>,
+    pub zookeeper: Option<fleet_types::zookeeper::ZooKeeperUsage>,
     /// The other datacenters.
     pub(crate) datacenters: Result<Vec<DatacenterView>, LinkProblem>,
     /// Why these can't connect to the agent, if it is a server.

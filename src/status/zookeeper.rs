@@ -1,8 +1,8 @@
 //! The use of ZooKeeper's tree, and its problems (pure).
 
 use base::model::PROBLEM_META;
-use model::backups::size;
-use model::zookeeper::{ZooKeeperProblem, ZooKeeperUsage};
+use fleet_types::backups::size;
+use fleet_types::zookeeper::{ZooKeeperProblem, ZooKeeperUsage};
 
 use super::cause::Cause;
 use super::problems::{Problem, Urgency};

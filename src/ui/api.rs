@@ -53,6 +53,8 @@ pub struct Answer {
     pub status: u16,
     /// The body.
     pub body: Vec<u8>,
+    /// Whether the answer has the header [`base::admin_socket::NEEDED_HEADER`].
+    pub needs_admin_socket: bool,
 }
 
 /// Why a page lacks its data.
@@ -61,49 +63,35 @@ pub struct Answer {
 pub struct ApiError {
     pub(crate) status: u16,
     pub(crate) text: String,
+    /// No token gives this right on this port.
+    pub(crate) needs_admin_socket: bool,
 }
 
 impl ApiError {
+    pub(crate) fn new(status: u16, text: String) -> Self {
+        Self { status, text, needs_admin_socket: false }
+    }
+
     /// There is no answer, or none that can be read.
     #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
     pub fn unreachable(why: impl ToString) -> Self {
-        Self { status: 502, text: why.to_string() }
+        Self::new(502, why.to_string())
     }
 
     /// The API has refused.
     pub fn of(answer: &Answer) -> Self {
-        Self { status: answer.status, text: String::from_utf8_lossy(&answer.body).into_owned() }
+        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        Self { status: answer.status, text, needs_admin_socket: answer.needs_admin_socket }
     }
 
     pub(crate) fn missing(text: String) -> Self {
-        Self { status: 404, text }
+        Self::new(404, text)
     }
 
     /// Whether the caller may not know, or the cluster has no such thing.
     pub(crate) fn is_withheld(&self) -> bool {
         matches!(self.status, 403 | 404 | 409)
     }
-
-    /// Why the API has answered with 403; `None` for another status. The API tells these cases apart only in its
-    /// text. If that changes, a page shows the text in place of its own advice.
-    pub(crate) fn denial(&self) -> Option<Denial> {
-        match self.status {
-            403 if self.text.contains("admin socket") => Some(Denial::NeedsAdminSocket),
-            403 if self.text.contains("lacks permission") => Some(Denial::LacksPermission),
-            403 => Some(Denial::Other),
-            _ => None,
-        }
-    }
-}
-
-/// Why a caller may not do something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Denial {
-    /// No token gives this right on this port.
-    NeedsAdminSocket,
-    /// The token is valid, but its rules don't allow it.
-    LacksPermission,
-    Other,
 }
 
 /// One request for a page.
@@ -137,6 +125,11 @@ impl Visit<'_> {
         let mut all: Vec<_> = others.map(|(name, value)| (name.as_str(), value.as_str())).collect();
         all.push((name, value));
         url(self.page, &all)
+    }
+
+    /// Whether a token has signed in, and the servers still know it.
+    pub(crate) async fn has_valid_token(&self) -> bool {
+        self.token.is_some() && self.send(Question::read("acl/token/self")).await.is_ok()
     }
 
     /// Sends a request. A status other than 200 is an error.

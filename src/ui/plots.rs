@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use model::Resources;
+use fleet_types::Resources;
 use parking_lot::Mutex;
 
 use super::text::{bytes, processor};

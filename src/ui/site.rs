@@ -170,8 +170,10 @@ impl Ui {
             Ok(_) => StatusCode::OK,
             Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
         };
-        let mut page =
-            made.unwrap_or_else(|error| pages::failure(&visit, &error, request.has_sign_in));
+        let mut page = match made {
+            Ok(page) => page,
+            Err(error) => pages::failure(&visit, &error, request.has_sign_in).await,
+        };
         page.proof = door.proof(&guest);
         let account = match guest.token {
             Some(_) => Some(Link::new("Sign out", "./sign-out".to_owned())),
@@ -192,7 +194,7 @@ impl Ui {
         if !form.get("proof").is_some_and(|proof| door.is_proof(guest, proof)) {
             let text = "Nothing was changed, because this form is outdated, too large, or from another site.";
             let typed = form.get("value").map(|value| pages::unsaved(text, value));
-            return typed.map(Err).ok_or_else(|| ApiError { status: 400, text: text.to_owned() });
+            return typed.map(Err).ok_or_else(|| ApiError::new(400, text.to_owned()));
         }
         Ok(match pages::submit(visit, &form).await? {
             Done::Go(to) => Ok(Response::redirect(&to)),

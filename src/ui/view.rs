@@ -7,7 +7,7 @@ use super::ids::Ids;
 use super::text::{Text, url};
 
 /// The number of rows of a long list on one page.
-pub(crate) const ROWS_MAX: usize = model::overview::PAGE_ROWS;
+pub(crate) const ROWS_MAX: usize = fleet_types::overview::PAGE_ROWS;
 /// The number of tags or labels in a cell.
 const TAGS_MAX: usize = 8;
 

@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
+use fleet_types::api::{Change, Deployment, FleetView, ProjectView};
+use fleet_types::{Attribute, Autoscale, Constraint, ContainerUse, Phase, Restart};
 use futures::{StreamExt as _, stream};
 use host::simulated::{Engine, Program};
-use model::api::{Change, Deployment, FleetView, ProjectView};
-use model::{Attribute, Autoscale, Constraint, ContainerUse, Phase, Restart};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;

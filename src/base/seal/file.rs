@@ -1,12 +1,13 @@
 //! The file that keeps a keyring across restarts: a JSON array of keys in base64. The first key is
 //! the primary one.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::DirBuilder;
+use std::io::{self};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use super::error::KeyringError;
+use crate::atomic_file::AtomicFile;
 use crate::limits::SEAL_FILE_BYTES_MAX;
 
 /// Reads the keys in a file. Returns `None` if there is no file.
@@ -49,16 +50,7 @@ fn replace(path: &Path, keys: &[&str]) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let temporary = temporary_path(path);
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(&serde_json::to_vec(keys)?)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    File::open(folder)?.sync_all()
+    AtomicFile::new(path).private().through(temporary_path(path)).write(serde_json::to_vec(keys)?)
 }
 
 fn temporary_path(path: &Path) -> PathBuf {
@@ -104,7 +96,7 @@ mod tests {
             read(&path).unwrap_err().to_string(),
             format!("keyring {name}: not a JSON list of keys, at line 1")
         );
-        let file = File::create(&path).unwrap();
+        let file = std::fs::File::create(&path).unwrap();
         file.set_len(SEAL_FILE_BYTES_MAX + 1).unwrap();
         assert!(read(&path).unwrap_err().to_string().ends_with("are too many for a keyring"));
     }

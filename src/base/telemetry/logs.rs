@@ -1,6 +1,7 @@
 //! Writes the log to standard error or to a file, as text or JSON. Its level can be changed at any
 //! time.
 
+use super::module_names::with_present_names;
 use std::fs::{File, OpenOptions};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -115,7 +116,7 @@ fn filter(level: &str) -> Result<EnvFilter, LogError> {
     if !known && !word.contains('=') && !word.contains(',') {
         return Err(invalid());
     }
-    let text = if known { directives(word) } else { word.to_owned() };
+    let text = if known { directives(word) } else { with_present_names(word) };
     EnvFilter::try_new(text).ok().ok_or_else(invalid)
 }
 

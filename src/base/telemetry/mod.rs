@@ -16,6 +16,7 @@ mod host;
 mod last_problem;
 mod logs;
 mod metrics;
+mod module_names;
 mod monitor;
 mod process;
 mod rotate;

@@ -7,6 +7,7 @@
 //! Each subscriber has a limited buffer. If the buffer is full, lines are dropped and counted,
 //! because logging must never block the program.
 
+use super::module_names::short_name;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -258,19 +259,15 @@ fn timestamp() -> String {
     }
 }
 
-/// The module that logged an event, without the name of the crate.
-fn module(event: &Event<'_>) -> &'static str {
-    let target = event.metadata().target();
-    // These two crates are each one module of the library.
-    let is_module = |rest: &&str| rest.starts_with("overlay") || rest.starts_with("client");
-    let module = target.strip_prefix("portolan_").filter(is_module);
-    module.unwrap_or_else(|| target.split_once("::").map_or(target, |(_, place)| place))
-}
-
 fn text_line(event: &Event<'_>) -> String {
     let content = content(event);
     let level = format!("[{}]", event.metadata().level());
-    let mut line = format!("{} {level:<7} {}: {}", timestamp(), module(event), content.message);
+    let mut line = format!(
+        "{} {level:<7} {}: {}",
+        timestamp(),
+        short_name(event.metadata().target()),
+        content.message
+    );
     for (nth, (name, value)) in content.fields.iter().enumerate() {
         let before = if nth == 0 { ": " } else { " " };
         let plain = !value.is_empty() && !value.contains([' ', '"', '\n']);
@@ -292,7 +289,7 @@ fn json_line(event: &Event<'_>) -> String {
     for (name, value) in [
         ("@level", level),
         ("@message", content.message),
-        ("@module", module(event).to_owned()),
+        ("@module", short_name(event.metadata().target())),
         ("@timestamp", timestamp()),
     ] {
         line.insert(name.to_owned(), value.into());

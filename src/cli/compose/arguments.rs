@@ -5,12 +5,12 @@
 //! `trailing_var_arg`, nothing after the service's name is a flag.
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
+use cli_base::target::SHARED_HEADING;
 
 use super::commands::Compose;
-use crate::cli::reference::SHARED_HEADING;
 
 /// Parses the words after `compose`. The error can also be the help that the user has asked for.
-pub(in crate::cli) fn parse(program: &str, words: &[String]) -> Result<Compose, clap::Error> {
+pub(crate) fn parse(program: &str, words: &[String]) -> Result<Compose, clap::Error> {
     let root = root(program);
     let words = rewrite(&root, words);
     Compose::from_arg_matches(&root.try_get_matches_from(words)?)

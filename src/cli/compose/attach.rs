@@ -12,6 +12,8 @@ use bollard::query_parameters::{
     KillContainerOptions, ResizeContainerTTYOptions, ResizeExecOptions,
 };
 use bytes::Bytes;
+use cli_base::answer::ERROR_BYTES_MAX;
+use cli_base::console::{Console, FAILED};
 use deploy::Fleet;
 use engines::Engines as _;
 use engines::tunnel::Socket;
@@ -30,8 +32,6 @@ use tokio::time::{sleep, timeout};
 
 use super::containers::engine_error;
 use super::terminal::{self, RawMode, Streams};
-use crate::cli::answer::ERROR_BYTES_MAX;
-use crate::cli::console::{Console, FAILED};
 
 /// How long an Engine may take to note an exit after the output has ended. If a command with a terminal
 /// still runs then, the user has detached with Ctrl-P Ctrl-Q.

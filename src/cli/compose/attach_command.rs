@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
+use cli_base::console::{Console, DONE};
 use engines::Engines as _;
 
 use super::attach::{Attachment, Process};
@@ -10,7 +11,6 @@ use super::containers::engine_error;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::terminal::Streams;
-use crate::cli::console::{Console, DONE};
 
 /// Connects this terminal to the main process of a running container, and ends with its exit code.
 #[derive(Debug, clap::Args)]

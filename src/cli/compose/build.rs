@@ -1,11 +1,11 @@
 //! `compose build`.
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE};
 use deploy::images::{BuildOptions, Context, build_all};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;
-use crate::cli::console::{Console, DONE};
 
 /// Builds the images of services on the project's home host, from the files on this machine.
 ///

@@ -1,10 +1,10 @@
 //! The table of the commands of `compose`.
 
 use anyhow::{Result, bail};
+use cli_base::console::Console;
 
 use super::invocation::{Invocation, ProgressStyle};
 use super::json_progress;
-use crate::cli::console::Console;
 
 /// Makes the enum of the commands from rows of the form `Name(its arguments), dry_run: honoured;`.
 macro_rules! commands {
@@ -71,7 +71,7 @@ commands! {
 /// Most of these commands need the admin socket of a server: run them there with sudo, or with a context.
 #[derive(Debug, clap::Parser)]
 #[command(disable_help_subcommand = true)]
-pub(in crate::cli) struct Compose {
+pub(crate) struct Compose {
     #[command(flatten)]
     invocation: Invocation,
     #[command(subcommand)]
@@ -79,7 +79,7 @@ pub(in crate::cli) struct Compose {
 }
 
 impl Compose {
-    pub(in crate::cli) async fn run(mut self, console: &mut Console<'_>) -> Result<u8> {
+    pub(crate) async fn run(mut self, console: &mut Console<'_>) -> Result<u8> {
         if self.invocation.dry_run && !self.command.honours_dry_run() {
             bail!("This command does not support --dry-run, so nothing was done");
         }

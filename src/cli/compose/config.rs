@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
 use compose::{Project, Uninterpolated};
 use deploy::images::{Context, with_digests};
 use serde_json::{Map, Value, json};
@@ -11,8 +13,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Format {

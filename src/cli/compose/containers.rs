@@ -1,11 +1,11 @@
 //! Finds the containers that a command names.
 
 use anyhow::{Result, anyhow, bail};
-use model::Phase;
-use model::api::{ContainerView, ProjectView};
+use cli_base::columns::printable;
+use fleet_types::Phase;
+use fleet_types::api::{ContainerView, ProjectView};
 
 use super::invocation::Invocation;
-use crate::cli::columns::printable;
 
 /// Fails unless the project has all of these services.
 pub(super) fn check_services(view: &ProjectView, services: &[String]) -> Result<()> {

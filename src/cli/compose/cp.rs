@@ -9,10 +9,12 @@ use bollard::Docker;
 use bollard::query_parameters::{
     ContainerArchiveInfoOptions, DownloadFromContainerOptions, UploadToContainerOptions,
 };
+use cli_base::columns::printable;
+use cli_base::console::{Console, DONE};
 use deploy::Fleet;
 use engines::Engines as _;
+use fleet_types::api::ContainerView;
 use futures::StreamExt as _;
-use model::api::ContainerView;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
@@ -20,8 +22,6 @@ use super::archive::{Part, PartReader, Target, pack};
 use super::containers::{Selection, engine_error, host_is_down, is_missing};
 use super::invocation::{Invocation, ProgressStyle};
 use super::terminal;
-use crate::cli::columns::printable;
-use crate::cli::console::{Console, DONE};
 
 /// The bits of a folder and of a link in the modes that an Engine reports. Source: Go, `fs.FileMode`.
 const FOLDER: u32 = 1 << 31;

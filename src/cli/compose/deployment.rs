@@ -3,10 +3,9 @@
 use std::io::IsTerminal as _;
 
 use anyhow::Result;
+use cli_base::columns::shown;
+use cli_base::console::Console;
 use deploy::{DeployError, TakeOver};
-
-use crate::cli::columns::shown;
-use crate::cli::console::Console;
 
 /// Shows what restarts if a project of Docker Compose is taken over, and asks unless `is_agreed`.
 pub(super) fn confirm_take_over(

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE};
 use compose::Project;
 use deploy::images::{Context, Removal};
 use deploy::{ChangeRequest, FleetSnapshot};
-use model::api::{Change, FleetView, ProjectView};
+use fleet_types::api::{Change, FleetView, ProjectView};
 
 use super::containers::check_known;
 use super::images::Quiet;
@@ -14,7 +15,6 @@ use super::invocation::Invocation;
 use super::lifecycle::Grace;
 use super::progress::carry_out;
 use super::removal::Steps;
-use crate::cli::console::{Console, DONE};
 
 /// The values of `--rmi`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -211,7 +211,7 @@ struct Scope {
 }
 
 impl Scope {
-    fn new(stored: &model::Project, files: &Project) -> Self {
+    fn new(stored: &fleet_types::Project, files: &Project) -> Self {
         let mut scope = Self { volumes: own_volumes(files), ..Self::default() };
         for (name, service) in &stored.services {
             if files.services.contains_key(name) || service.one_off_of.is_some() {

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bollard::Docker;
+use cli_base::console::Console;
 use deploy::Fleet;
 use engines::Engines as _;
+use fleet_types::api::{ContainerView, ProjectView};
 use futures::{Stream, StreamExt as _};
-use model::api::{ContainerView, ProjectView};
 use tokio::time::timeout;
 
 use super::containers::{Selection, engine_error, host_is_down, is_in_files};
 use super::invocation::Invocation;
-use crate::cli::console::Console;
 
 /// How many containers are called at the same time.
 const CALLS_MAX: usize = 32;

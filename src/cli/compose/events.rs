@@ -6,21 +6,22 @@ use std::collections::{BTreeMap, HashMap};
 use anyhow::Result;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
-use chrono::{DateTime, Local, SecondsFormat, TimeDelta, Utc};
+use cli_base::columns::printable;
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::moment;
 use deploy::Fleet;
 use engines::Engines as _;
+use fleet_types::Entry;
+use fleet_types::api::ProjectView;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use model::Entry;
-use model::api::ProjectView;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_known, engine_error};
 use super::invocation::Invocation;
 use super::logs::RETRY_PAUSE;
-use super::moment;
-use crate::cli::columns::printable;
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// How the labels of Docker Compose begin.
 const LABELS: &str = "com.docker.compose.";
@@ -34,11 +35,11 @@ pub(super) struct Events {
     #[arg(long)]
     json: bool,
     /// Also show the events since this time, such as 2026-01-02T13:23:37Z or 42m.
-    #[arg(long, value_name = "time", value_parser = moment::parse)]
-    since: Option<DateTime<Utc>>,
+    #[arg(long, value_name = "time", value_parser = moment::parse_moment)]
+    since: Option<Timestamp>,
     /// End at this time.
-    #[arg(long, value_name = "time", value_parser = moment::parse, allow_hyphen_values = true)]
-    until: Option<DateTime<Utc>>,
+    #[arg(long, value_name = "time", value_parser = moment::parse_moment, allow_hyphen_values = true)]
+    until: Option<Timestamp>,
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 }
@@ -133,21 +134,21 @@ impl Watch<'_, '_> {
         {
             // The journal has whole seconds.
             let at = i64::try_from(*at).unwrap_or_default();
-            let is_asked = since.is_none_or(|first| first.timestamp() <= at)
-                && until.is_none_or(|last| at <= last.timestamp());
+            let is_asked = since.is_none_or(|first| first.as_second() <= at)
+                && until.is_none_or(|last| at <= last.as_second());
             if !is_asked || !self.selection.has_service(service) {
                 continue;
             }
-            let time = DateTime::from_timestamp(at, 0).unwrap_or_default().with_timezone(&Local);
+            let time = Timestamp::from_second(at).unwrap_or_default();
             let line = if json {
                 serde_json::json!({
                     "action": action, "attributes": {"name": name, "reason": reason}, "host": host, "id": name,
-                    "service": service, "time": time.to_rfc3339_opts(SecondsFormat::Nanos, true), "type": "scheduler",
+                    "service": service, "time": local_rfc3339(time), "type": "scheduler",
                 })
                 .to_string()
             } else {
                 let host = if host.is_empty() { String::new() } else { format!("host={host}, ") };
-                let time = time.format("%F %T%.6f");
+                let time = local_text(time);
                 printable(&format!("{time} scheduler {action} {name} ({host}reason={reason})"))
                     .collect()
             };
@@ -162,7 +163,7 @@ impl Watch<'_, '_> {
     }
 
     /// Prints the events of a host, and connects again after a failure. Returns whether none is missing.
-    async fn read_host(&self, host: String, mut since: Option<DateTime<Utc>>) -> Result<bool> {
+    async fn read_host(&self, host: String, mut since: Option<Timestamp>) -> Result<bool> {
         let (began, mut is_reported) = (moment::now(), false);
         loop {
             let before = since;
@@ -188,13 +189,14 @@ impl Watch<'_, '_> {
     async fn copy(
         &self,
         host: &str,
-        since: &mut Option<DateTime<Utc>>,
+        since: &mut Option<Timestamp>,
     ) -> Result<Option<bollard::errors::Error>> {
         let engine = match self.fleet.connect(host).await {
             Ok(engine) => engine,
             Err(error) => return Ok(Some(error)),
         };
-        let text = |time: DateTime<Utc>| time.format("%s%.9f").to_string();
+        let text =
+            |time: Timestamp| format!("{}.{:09}", time.as_second(), time.subsec_nanosecond());
         let filters = HashMap::from([
             ("type".to_owned(), vec!["container".to_owned()]),
             ("label".to_owned(), vec![format!("{LABELS}project={}", self.project)]),
@@ -207,8 +209,9 @@ impl Watch<'_, '_> {
                 Ok(event) => event,
                 Err(error) => return Ok(Some(error)),
             };
-            let time = DateTime::from_timestamp_nanos(event.time_nano.unwrap_or_default());
-            *since = Some(time + TimeDelta::nanoseconds(1));
+            let time = Timestamp::from_nanosecond(event.time_nano.unwrap_or_default().into())
+                .unwrap_or_default();
+            *since = Some(time + SignedDuration::from_nanos(1));
             if let Some(line) = self.line(host, time, event) {
                 self.console.borrow_mut().print(line)?;
             }
@@ -217,8 +220,8 @@ impl Watch<'_, '_> {
     }
 
     /// `None` for an event of another service, or of a container of `run`.
-    fn line(&self, host: &str, time: DateTime<Utc>, event: EventMessage) -> Option<String> {
-        let (actor, action, time) = (event.actor?, event.action?, time.with_timezone(&Local));
+    fn line(&self, host: &str, time: Timestamp, event: EventMessage) -> Option<String> {
+        let (actor, action) = (event.actor?, event.action?);
         let mut attributes: BTreeMap<_, _> = actor.attributes?.into_iter().collect();
         let service = attributes.remove(&format!("{LABELS}service"))?;
         let is_one_off =
@@ -229,7 +232,7 @@ impl Watch<'_, '_> {
         attributes.retain(|name, _| !name.starts_with(LABELS) && !name.starts_with("portolan."));
         let id = actor.id?;
         if self.flags.json {
-            let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+            let time = local_rfc3339(time);
             let event = serde_json::json!({
                 "action": action, "attributes": attributes, "host": host, "id": id,
                 "service": service, "time": time, "type": "container",
@@ -237,7 +240,22 @@ impl Watch<'_, '_> {
             return Some(event.to_string());
         }
         let pairs = attributes.iter().map(|(name, value)| format!(", {name}={value}"));
-        let (time, pairs) = (time.format("%F %T%.6f"), pairs.collect::<String>());
+        let (time, pairs) = (local_text(time), pairs.collect::<String>());
         Some(printable(&format!("{time} container {action} {id} (host={host}{pairs})")).collect())
     }
+}
+
+/// The time of an event in JSON, as Go writes it: with this machine's offset, or `Z` if that is 0.
+fn local_rfc3339(time: Timestamp) -> String {
+    let offset = TimeZone::system().to_offset(time);
+    if offset.is_zero() {
+        format!("{time:.9}")
+    } else {
+        format!("{:.9}", time.display_with_offset(offset))
+    }
+}
+
+/// The time of an event as this machine's clock shows it.
+fn local_text(time: Timestamp) -> String {
+    TimeZone::system().to_datetime(time).strftime("%F %T%.6f").to_string()
 }

@@ -4,14 +4,14 @@ use anyhow::Result;
 use base::environment::all_variables;
 use bollard::exec::StartExecOptions;
 use bollard::models::ExecConfig;
+use cli_base::console::{Console, DONE};
 use engines::Engines as _;
-use model::api::{ContainerView, ProjectView};
+use fleet_types::api::{ContainerView, ProjectView};
 
 use super::attach::Process;
 use super::containers::{Selection, engine_error};
 use super::invocation::Invocation;
 use super::terminal::{self, Streams, TerminalFlags};
-use crate::cli::console::{Console, DONE};
 
 /// Runs a command in a running container, and ends with its exit code.
 #[derive(Debug, clap::Args)]

@@ -1,19 +1,19 @@
 //! `compose history` and `compose rollback`. With `-p`, they need no file.
 
 use anyhow::Result;
-use chrono::{DateTime, SecondsFormat};
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
 use deploy::ChangeRequest;
-use model::Version;
-use model::api::Change;
-use model::outcome::Outcome;
+use fleet_types::Version;
+use fleet_types::api::Change;
+use fleet_types::outcome::Outcome;
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::containers::not_deployed;
 use super::invocation::{Invocation, ProgressStyle};
 use super::progress::{Ending, carry_out};
 use super::ps::Format;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
 
 /// Lists the last ten versions of the project.
 #[derive(Debug, clap::Args)]
@@ -45,8 +45,8 @@ impl History {
         let view = invocation.fleet()?.deployed(&invocation.project_name()?).await?;
         let mut rows = vec![row(["VERSION", "CREATED", "STATE", "CHANGES"])];
         for version in &view.project.history {
-            let at = DateTime::from_timestamp(version.at.try_into().unwrap_or_default(), 0);
-            let created = at.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true);
+            let at = Timestamp::from_second(version.at.try_into().unwrap_or_default());
+            let created = at.unwrap_or_default().to_string();
             let state = view.fate(version).word();
             if self.format == Format::Json {
                 console.print(json!({

@@ -8,18 +8,18 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE};
+use cli_fleet::volume::move_volumes;
 use deploy::{ChangeRequest, Fleet};
 use engines::volumes::{PathRequest, Remote};
-use model::Goal;
-use model::api::{Change, ContainerView, ProjectView, Relocation};
+use fleet_types::Goal;
+use fleet_types::api::{Change, ContainerView, ProjectView, Relocation};
 
 use super::containers::not_deployed;
 use super::home_paths::{self, PathPlan};
 use super::invocation::Invocation;
 use super::progress::carry_out;
-use crate::cli::columns::shown;
-use crate::cli::console::{Console, DONE};
-use crate::cli::volume::move_volumes;
 
 /// Maximum number of lines in a list.
 const LINES_MAX: usize = 20;
@@ -60,7 +60,7 @@ impl Home {
         let Some(to) = &self.host else {
             return console.print(shown(&view.project.home)).map(|()| DONE);
         };
-        let trial = model::api::Manner { is_dry_run: true, timeout: None };
+        let trial = fleet_types::api::Manner { is_dry_run: true, timeout: None };
         let answer = fleet.change(&name, &Change::Home(to.clone()), trial).await;
         let has_travelled_file = view.containers.iter().any(|copy| {
             let service = view.project.services.get(&copy.instance.service);
@@ -111,7 +111,9 @@ impl Home {
         let (from, paths) = (&home.host, home.listed_paths());
         let Some(to) = &self.host else { return console.print(shown(from)).map(|()| DONE) };
         let change = Change::Home(to.clone());
-        fleet.change(name, &change, model::api::Manner { is_dry_run: true, timeout: None }).await?;
+        fleet
+            .change(name, &change, fleet_types::api::Manner { is_dry_run: true, timeout: None })
+            .await?;
         let is_lost = home.is_lost(view.hosts.get(from).map(|view| &view.host));
         if is_lost || from != to {
             let fate = if is_lost {
@@ -197,7 +199,7 @@ impl Moving<'_> {
         };
         moved?;
         if started? != DONE {
-            return Ok(crate::cli::console::FAILED);
+            return Ok(cli_base::console::FAILED);
         }
         // This changes nothing more, but waits for the containers that follow the project.
         self.send(Change::Home(to.to_owned()), console).await

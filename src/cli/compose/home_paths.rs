@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use engines::volumes::{PathFacts, PathKind, PathRequest, Remote};
-use model::DataHome;
-use model::api::{HomePath, Relocation};
+use fleet_types::DataHome;
+use fleet_types::api::{HomePath, Relocation};
 
 /// What happens to the paths of the home host.
 #[derive(Debug, Default)]

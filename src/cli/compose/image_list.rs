@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use base::time::wall_seconds;
 use bollard::Docker;
 use bollard::models::ImageInspect;
+use cli_base::amounts;
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
 use engines::images::{created_at, platform_of};
+use fleet_types::api::ContainerView;
+use fleet_types::images::Reference;
 use futures::StreamExt as _;
-use model::api::ContainerView;
-use model::images::Reference;
 use serde::Serialize;
 
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::ps::Format;
-use crate::cli::amounts;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
-use crate::time::wall_seconds;
 
 /// Lists the images of the project's containers.
 #[derive(Debug, clap::Args)]

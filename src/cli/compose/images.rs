@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 
 use anyhow::Result;
+use cli_base::console::Console;
 use compose::Project;
 use deploy::FleetSnapshot;
 use deploy::images::{Context, Notice, Options, PullPolicy, Rebuild};
 
 use super::invocation::{Invocation, ProgressStyle};
 use super::json_progress;
-use crate::cli::console::Console;
 
 /// The values of `--pull`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

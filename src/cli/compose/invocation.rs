@@ -7,15 +7,15 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result};
 use base::environment::all_variables;
+use cli_base::columns::shown;
+use cli_base::console::Console;
+use cli_base::target::Target;
 use compose::{Options, Project};
+use config::decode_text;
 use deploy::Fleet;
-use model::api::{ContainerView, Manner};
+use fleet_types::api::{ContainerView, Manner};
 
 use super::json_progress;
-use crate::cli::columns::shown;
-use crate::cli::console::Console;
-use crate::cli::target::Target;
-use crate::config::decode_text;
 
 /// How much of standard input `-f -` reads, in bytes. The loader refuses much less than this.
 const STDIN_BYTES_MAX: u64 = 64 << 20;
@@ -209,8 +209,12 @@ impl Invocation {
     ) -> Result<()> {
         let Some(path) = copy.report.replaced_path.clone() else { return Ok(()) };
         let (container, host) = (copy.name.clone(), copy.host.clone());
-        let problem =
-            model::Problem::PathReplaced { project: project.to_owned(), container, host, path };
+        let problem = fleet_types::Problem::PathReplaced {
+            project: project.to_owned(),
+            container,
+            host,
+            path,
+        };
         self.warn(shown(&problem.to_string()), console)
     }
 

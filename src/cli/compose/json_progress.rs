@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE, FAILED};
 use deploy::PendingChange;
 use deploy::images::Notice;
-use model::api::ContainerView;
-use model::outcome::Obstacle;
-use model::{Health, Phase, Trouble, Wanted};
+use fleet_types::api::ContainerView;
+use fleet_types::outcome::Obstacle;
+use fleet_types::{Health, Phase, Trouble, Wanted};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::progress::Ending;
-use crate::cli::console::{Console, DONE, FAILED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 enum Status {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE};
 use deploy::ChangeRequest;
-use model::api::{Change, Definition, Deployment};
+use fleet_types::api::{Change, Definition, Deployment};
 
 use super::containers::{is_in_files, not_deployed};
 use super::deployment::{parse_count, wait_seconds};
 use super::invocation::Invocation;
 use super::progress::carry_out;
 use super::removal::Steps;
-use crate::cli::console::{Console, DONE};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Grace {
@@ -133,7 +133,7 @@ impl Scale {
 async fn stop_and_start(
     steps: &Steps<'_>,
     services: BTreeSet<String>,
-    stored: model::Project,
+    stored: fleet_types::Project,
     console: &mut Console<'_>,
 ) -> Result<u8> {
     steps.take(Change::Stop(services.clone()), console).await?;

@@ -5,10 +5,10 @@
 //! a second project on empty volumes.
 
 use anyhow::{Result, bail};
+use cli_base::console::Console;
 use compose::{Options, Project};
 
 use super::invocation::Invocation;
-use crate::cli::console::Console;
 
 /// Loads the project for `up` or `run`.
 pub(super) async fn load_for_deployment(

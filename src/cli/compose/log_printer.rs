@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use anyhow::{Result, ensure};
-use model::api::ContainerView;
-
-use crate::cli::columns::printable;
-use crate::cli::console::Console;
+use cli_base::columns::printable;
+use cli_base::console::Console;
+use fleet_types::api::ContainerView;
 
 /// The colours of containers, as parameters of ANSI's sequence. Red would look like an error.
 const COLOURS: [&str; 10] = ["36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1"];

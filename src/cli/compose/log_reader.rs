@@ -7,17 +7,17 @@ use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::errors::Error::DockerResponseServerError;
 use bollard::query_parameters::LogsOptions;
-use chrono::{DateTime, SecondsFormat, Utc};
+use cli_base::moment;
 use deploy::Fleet;
 use engines::Engines as _;
 use engines::logs::split_log_time;
+use fleet_types::Phase;
+use fleet_types::api::ContainerView;
 use futures::{StreamExt as _, TryStreamExt as _};
-use model::Phase;
-use model::api::ContainerView;
+use jiff::Timestamp;
 
 use super::containers::{engine_error, host_is_down, is_missing};
 use super::log_printer::Printer;
-use super::moment;
 
 /// A longer line is printed in parts, in bytes.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -25,8 +25,8 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 /// Which lines of a log are read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Range {
-    pub(super) since: Option<DateTime<Utc>>,
-    pub(super) until: Option<DateTime<Utc>>,
+    pub(super) since: Option<Timestamp>,
+    pub(super) until: Option<Timestamp>,
     /// Only so many of the last lines.
     pub(super) tail: Option<u64>,
 }
@@ -37,7 +37,7 @@ impl Range {
         self.until.is_some_and(|until| until < moment::now())
     }
 
-    pub(super) fn contains(self, time: DateTime<Utc>) -> bool {
+    pub(super) fn contains(self, time: Timestamp) -> bool {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }
 
@@ -48,8 +48,8 @@ impl Range {
             follow,
             stdout: true,
             stderr: true,
-            since: self.since.map_or(0, |since| seconds(since.timestamp())),
-            until: self.until.map_or(0, |until| seconds(until.timestamp() + 1)),
+            since: self.since.map_or(0, |since| seconds(since.as_second())),
+            until: self.until.map_or(0, |until| seconds(until.as_second() + 1)),
             timestamps: true,
             tail: self.tail.map_or_else(|| "all".to_owned(), |lines| lines.to_string()),
         }
@@ -60,7 +60,7 @@ impl Range {
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
     /// The time of the last line.
-    last: Option<DateTime<Utc>>,
+    last: Option<Timestamp>,
     /// The start of the container that its host had reported when the last reader began.
     started_at: Option<String>,
     /// The time of the last exit that was printed.
@@ -178,8 +178,8 @@ impl Reader<'_, '_, '_> {
         range: Range,
         cursor: &mut Cursor,
     ) -> Result<(), Failure> {
-        let print = |time: DateTime<Utc>, text: &[u8]| {
-            let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+        let print = |time: Timestamp, text: &[u8]| {
+            let time = format!("{time:.9}");
             self.printer
                 .borrow_mut()
                 .line(&self.container.name, &time, text)
@@ -189,7 +189,7 @@ impl Reader<'_, '_, '_> {
         let mut log = engine.logs(&self.container.report.id, Some(range.options(self.follows)));
         // The beginnings of long lines, of standard output and standard error.
         let mut begun = [Vec::new(), Vec::new()];
-        let mut time = DateTime::UNIX_EPOCH;
+        let mut time = Timestamp::UNIX_EPOCH;
         let ended = loop {
             let part = match log.next().await {
                 Some(Ok(part)) => part,

@@ -11,21 +11,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use chrono::{DateTime, Utc};
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::moment;
 use deploy::Fleet;
+use fleet_types::Phase;
+use fleet_types::api::{ContainerView, ProjectView};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use model::Phase;
-use model::api::{ContainerView, ProjectView};
+use jiff::Timestamp;
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_known};
 use super::invocation::Invocation;
 use super::log_printer::{Printer, Style};
 use super::log_reader::{Cursor, Range, Reader};
-use super::moment;
 use super::saved_logs::SavedReader;
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// How many logs are read at the same time, unless they are followed.
 const READERS_MAX: usize = 32;
@@ -59,11 +59,11 @@ pub(super) struct Logs {
     #[arg(long)]
     no_log_prefix: bool,
     /// Show lines from this time on, such as 2026-01-02T13:23:37Z or 42m.
-    #[arg(long, value_name = "time", value_parser = moment::parse)]
-    since: Option<DateTime<Utc>>,
+    #[arg(long, value_name = "time", value_parser = moment::parse_moment)]
+    since: Option<Timestamp>,
     /// Show lines before this time.
-    #[arg(long, value_name = "time", value_parser = moment::parse)]
-    until: Option<DateTime<Utc>>,
+    #[arg(long, value_name = "time", value_parser = moment::parse_moment)]
+    until: Option<Timestamp>,
     /// Show only so many of each container's last lines.
     #[arg(
         short = 'n',

@@ -1,11 +1,11 @@
 //! `compose port`.
 
 use anyhow::{Result, bail};
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE};
 
 use super::engine_calls::Named;
 use super::invocation::Invocation;
-use crate::cli::columns::shown;
-use crate::cli::console::{Console, DONE};
 
 /// Prints the address at which a port of a container is published, with a host in place of 0.0.0.0.
 #[derive(Debug, clap::Args)]

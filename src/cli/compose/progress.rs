@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE, FAILED};
 use deploy::{Aftermath, ChangeRequest, Finished, Fleet, PendingChange, Sent};
-use model::Wanted;
-use model::api::{Action, Decision, ProjectView};
-use model::outcome::{Expectation, Obstacle};
+use fleet_types::Wanted;
+use fleet_types::api::{Action, Decision, ProjectView};
+use fleet_types::outcome::{Expectation, Obstacle};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::invocation::{Invocation, ProgressStyle};
 use super::terminal;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// The exit code after Ctrl-C.
 pub(super) const INTERRUPTED: u8 = 130;

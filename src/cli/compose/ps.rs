@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use model::api::{ContainerView, ProjectView};
-use model::{Phase, Trouble, Wanted};
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
+use fleet_types::api::{ContainerView, ProjectView};
+use fleet_types::{Phase, Trouble, Wanted};
 use regex::Regex;
 use serde_json::{Value, json};
 
 use super::containers::{Selection, check_known, service_of};
 use super::invocation::Invocation;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {

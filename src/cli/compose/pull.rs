@@ -1,11 +1,11 @@
 //! `compose pull`.
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE, FAILED};
 use deploy::images::{Context, PullOptions, PullPolicy, pull_all};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;
-use crate::cli::console::{Console, DONE, FAILED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Policy {

@@ -1,11 +1,11 @@
 //! `compose push`.
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE};
 use deploy::images::{Context, push_all};
 
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;
-use crate::cli::console::{Console, DONE};
 
 /// Pushes the images that "build" has made on the project's home host, for services with the key "image".
 #[derive(Debug, clap::Args)]

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use bollard::query_parameters::RemoveVolumeOptions;
+use cli_base::console::{Console, DONE};
 use deploy::{ChangeRequest, Fleet};
 use engines::{Engines as _, found};
-use model::api::{Change, FleetView};
+use fleet_types::api::{Change, FleetView};
 
 use super::containers::{engine_error, is_conflict, not_deployed};
 use super::invocation::Invocation;
 use super::progress::carry_out;
-use crate::cli::console::{Console, DONE};
 
 /// The steps of one command. Each fails unless it is carried out in full.
 pub(super) struct Steps<'a> {

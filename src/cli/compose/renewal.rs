@@ -6,17 +6,17 @@ use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
 use bollard::query_parameters::ListContainersOptions;
+use cli_base::columns::shown;
+use cli_base::console::Console;
 use deploy::FleetSnapshot;
 use engines::Engines as _;
-use model::api::{Change, Deployment, Manner};
-use model::labels::{COMPOSE_HASH, DECLARED};
-use model::template::NamedVolume;
+use fleet_types::api::{Change, Deployment, Manner};
+use fleet_types::labels::{COMPOSE_HASH, DECLARED};
+use fleet_types::template::NamedVolume;
 
 use super::containers::engine_error;
 use super::deployment::is_yes;
 use super::removal::{Steps, hosts_of_volume};
-use crate::cli::columns::shown;
-use crate::cli::console::Console;
 
 /// The flags of `up` that let it give data up.
 pub(super) struct Renewal<'a> {

@@ -9,15 +9,15 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use bollard::Docker;
 use bollard::query_parameters::RemoveContainerOptions;
-use model::Wanted;
-use model::api::{Change, ContainerView, ProjectView};
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE};
+use fleet_types::Wanted;
+use fleet_types::api::{Change, ContainerView, ProjectView};
 
 use super::deployment::is_yes;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::removal::Steps;
-use crate::cli::columns::shown;
-use crate::cli::console::{Console, DONE};
 
 /// Removes stopped containers. The next "up" creates them anew.
 #[derive(Debug, clap::Args)]

@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use base::time::random;
+use cli_base::console::{Console, DONE, FAILED};
 use compose::{Options, Project, Service};
 use deploy::{ChangeRequest, Context, Fleet, FleetSnapshot, select};
 use engines::Engines as _;
-use model::api::{Change, ContainerView, Manner};
+use fleet_types::api::{Change, ContainerView, Manner};
 use serde_json::json;
 
 use super::attach::Process;
@@ -20,8 +22,6 @@ use super::invocation::Invocation;
 use super::linked_folder::load_for_deployment;
 use super::progress::{Ending, carry_out};
 use super::terminal::{Streams, TerminalFlags};
-use crate::cli::console::{Console, DONE, FAILED};
-use crate::time::random;
 
 /// Runs a command in a new container of a service, and ends with its exit code.
 ///

@@ -4,12 +4,12 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use chrono::{DateTime, SecondsFormat};
 use deploy::Fleet;
 use engines::logs::SavedLogs;
+use fleet_types::api::ProjectView;
+use fleet_types::saved_logs::{LogQuery, SavedLog};
 use futures::StreamExt as _;
-use model::api::ProjectView;
-use model::saved_logs::{LogQuery, SavedLog};
+use jiff::Timestamp;
 
 use super::containers::Selection;
 use super::log_printer::Printer;
@@ -70,9 +70,9 @@ impl SavedReader<'_, '_, '_> {
         let (mut printer, name) = (self.printer.borrow_mut(), log.label());
         printer.add_name(&name);
         for line in &log.lines {
-            let time = DateTime::from_timestamp_nanos(line.at);
+            let time = Timestamp::from_nanosecond(line.at.into()).unwrap_or_default();
             if self.range.contains(time) {
-                let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
+                let time = format!("{time:.9}");
                 printer.line(&name, &time, line.text.as_bytes())?;
             }
         }

@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use bollard::Docker;
 use bollard::query_parameters::KillContainerOptions;
+use cli_base::console::{Console, DONE, FAILED};
 use deploy::ChangeRequest;
-use model::api::{Change, ContainerView};
-use model::{Phase, Restart};
+use fleet_types::api::{Change, ContainerView};
+use fleet_types::{Phase, Restart};
 
 use super::containers::is_conflict;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::progress::carry_out;
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// Sends a signal to the running containers. Those that it ends stay down until "start" or "up".
 #[derive(Debug, clap::Args)]

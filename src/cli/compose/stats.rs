@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use base::time;
-use model::api::{ContainerView, FleetView, UseView};
-use model::{ContainerUse, Phase, Traffic};
+use cli_base::amounts::{binary, decimal, percent};
+use cli_base::columns::{shown, table};
+use cli_base::console::{Console, DONE};
+use fleet_types::api::{ContainerView, FleetView, UseView};
+use fleet_types::{ContainerUse, Phase, Traffic};
 use serde_json::Value;
 use tokio::time::sleep;
 
 use super::containers::{Selection, check_known};
 use super::invocation::Invocation;
-use crate::cli::amounts::{binary, decimal, percent};
-use crate::cli::columns::{shown, table};
-use crate::cli::console::{Console, DONE};
 
 /// The time between two outputs, which is that between two samples.
 const INTERVAL: Duration = Duration::from_secs(2);

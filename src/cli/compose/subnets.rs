@@ -3,14 +3,14 @@
 use std::net::Ipv4Addr;
 
 use anyhow::Result;
+use cli_base::console::Console;
 use deploy::FleetSnapshot;
 use engines::Engines as _;
+use fleet_types::Network;
+use fleet_types::api::ProjectView;
 use ipnet::Ipv4Net;
-use model::Network;
-use model::api::ProjectView;
 
 use super::invocation::Invocation;
-use crate::cli::console::Console;
 
 /// The addresses that many images admit, because Docker's networks have them.
 const DOCKERS_RANGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 16, 0, 0), 12);

@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use bollard::Docker;
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
 use futures::StreamExt as _;
 
 use super::containers::service_of;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
 
 /// Lists the processes of the running containers. Their ids are those of each host.
 #[derive(Debug, clap::Args)]

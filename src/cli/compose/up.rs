@@ -1,10 +1,13 @@
 //! `compose up`, and `create`, which is `up --no-start`.
 
 use anyhow::Result;
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::moment;
 use compose::Project;
 use deploy::{ChangeRequest, DeployError, Fleet, UpOptions};
-use model::api::{Change, ProjectView};
-use model::{Phase, Wanted};
+use fleet_types::api::{Change, ProjectView};
+use fleet_types::{Phase, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::containers::Selection;
@@ -16,13 +19,10 @@ use super::linked_folder::load_for_deployment;
 use super::log_printer::Style;
 use super::log_reader::Range;
 use super::logs::{LogOptions, follow};
-use super::moment;
 use super::progress::{Ending, GOES_ON, INTERRUPTED, carry_out};
 use super::removal::Steps;
 use super::renewal::Renewal;
 use super::subnets;
-use crate::cli::columns::shown;
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// Deploys the project, or brings it up to date, and shows its logs.
 ///

@@ -1,9 +1,9 @@
 //! `compose version`, with which scripts check that the command exists.
 
 use anyhow::Result;
+use cli_base::console::{Console, DONE};
 
 use super::invocation::Invocation;
-use crate::cli::console::{Console, DONE};
 
 /// Prints the version of Portolan.
 #[derive(Debug, clap::Args)]

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptions;
+use cli_base::columns::{row, shown, table};
+use cli_base::console::{Console, DONE};
 use engines::Engines as _;
-use model::labels::COMPOSE_PROJECT;
+use fleet_types::labels::COMPOSE_PROJECT;
 use serde_json::{Value, json};
 
 use super::containers::engine_error;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::ps::Format;
-use crate::cli::columns::{row, shown, table};
-use crate::cli::console::{Console, DONE};
 
 /// Lists the named volumes that the project has created, each with its host.
 #[derive(Debug, clap::Args)]

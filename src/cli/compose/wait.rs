@@ -3,14 +3,14 @@
 use anyhow::{Result, bail};
 use bollard::Docker;
 use bollard::errors::Error;
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE, FAILED};
+use fleet_types::api::Change;
 use futures::StreamExt as _;
-use model::api::Change;
 
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::removal::Steps;
-use crate::cli::columns::shown;
-use crate::cli::console::{Console, DONE, FAILED};
 
 /// Waits until the running containers of services have ended, and ends with the exit code of the last one.
 #[derive(Debug, clap::Args)]

@@ -1,6 +1,6 @@
-//! Turns the merged tree into the typed model, and reports unknown keys and wrong types.
+//! Turns the merged tree into the types of the schema, and reports unknown keys and wrong types.
 //!
-//! The structures' decoders come from their declarations in `model`. `field` has what those share,
+//! The structures' decoders come from their declarations in `schema`. `field` has what those share,
 //! `types` the decoders that a field's type determines, `special` those that a declaration names,
 //! and `project` the top level.
 

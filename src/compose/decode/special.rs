@@ -1,4 +1,4 @@
-//! The decoders that fields of the model name, because their types allow more or less than usual.
+//! The decoders that fields of the schema name, because their types allow more or less than usual.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

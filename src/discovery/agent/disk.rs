@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base::atomic_file::{AtomicFile, Synced};
 use base::model::{CheckStatus, Service};
 use base::time;
 use serde::de::DeserializeOwned;
@@ -271,15 +271,9 @@ fn put<T: Serialize>(folder: &Path, id: &str, what: &T, sync: bool) -> io::Resul
     let stored = StoredFile { version: VERSION, id: id.to_owned(), what };
     let bytes = serde_json::to_vec(&stored)?;
     let path = file(folder, id);
-    let aside = path.with_extension("new");
+    let synced = if sync { Synced::Content } else { Synced::Nothing };
     // Only the owner may read the file, because the headers of an HTTP check may hold secrets.
-    let mut options = OpenOptions::new();
-    let mut new = options.write(true).create(true).truncate(true).mode(0o600).open(&aside)?;
-    new.write_all(&bytes)?;
-    if sync {
-        new.sync_all()?;
-    }
-    fs::rename(aside, path)
+    AtomicFile::new(&path).private().synced(synced).write(bytes)
 }
 
 fn remove(folder: &Path, id: &str) -> io::Result<()> {

@@ -68,9 +68,9 @@ pub struct CheckRun {
 }
 
 /// What follows the id of a service in the id of the check that mirrors its container's `HEALTHCHECK`.
-pub(crate) const HEALTH_SUFFIX: &str = ":health";
+pub const HEALTH_SUFFIX: &str = ":health";
 /// The output of that check until the Engine has one.
-pub(crate) const HEALTH_STARTING: &str = "the container's health check has not passed yet";
+pub const HEALTH_STARTING: &str = "the container's health check has not passed yet";
 
 impl CheckSpec {
     /// What stands in place of an output that only users of Docker may read. `None` for other checks: every user

@@ -1,17 +1,17 @@
 //! Serves one container, from the creation of its network to its end.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use base::lifecycle::Shutdown;
 use base::netns::{Found, Namespace, Visitor};
 use base::telemetry::LastProblem;
+use dns::LocalNames;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, MaybeDone, join_all, maybe_done, pending};
 use parking_lot::Mutex;
@@ -22,7 +22,6 @@ use super::handover::{Handover, give, namespace_id};
 use super::redirect::{ANSWERING_MAX, Redirection, Substitute, stand_by};
 use super::relay::{Answers, ContainerNames, Listeners, Relay};
 use super::resolv_conf::resolvers;
-use crate::dns::LocalNames;
 
 /// How often the redirection is renewed, and the container's `resolv.conf` read again. One or two
 /// renewals may be late.

@@ -1,16 +1,16 @@
 //! Finds the containers of this host, and serves each of them in a task of its own.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use base::lifecycle::Tasks;
 use base::limits::INSPECTIONS_MAX;
 use base::netns::Found;
+use dns::LocalNames;
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -20,7 +20,6 @@ use super::folder::FolderWatch;
 use super::handover::Handover;
 use super::redirect::STAND_BY_MAX;
 use super::relay::ContainerNames;
-use crate::dns::LocalNames;
 
 /// How often the folder is compared with the known containers. Its events are only a hint.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);

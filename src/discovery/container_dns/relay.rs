@@ -13,6 +13,7 @@ use std::time::Duration;
 use base::lifecycle::Shutdown;
 use base::limits::CONTAINER_QUESTIONS_MAX;
 use base::netns::Namespace;
+use dns::{AddressQuestion, LocalNames, NameQuestion, Pipeline, Transport, frame};
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, pending, ready};
 use futures::stream::FuturesUnordered;
@@ -25,7 +26,6 @@ use tokio::time::{sleep, timeout};
 
 use super::permits::{Permits, Pool};
 use super::redirect::{DNS_PORT, OWN_MARK, Substitute};
-use crate::dns::{AddressQuestion, LocalNames, NameQuestion, Pipeline, Transport, frame};
 
 /// How long a resolver may take. A client has asked again by then.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

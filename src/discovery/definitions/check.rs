@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use agent::{CheckRun, CheckSpec};
 use base::go_format::{self, GoError, millis};
 use base::go_json::{Fields, mismatch, same_name};
 use base::model::{Check, CheckDefinition, CheckKind, CheckStatus};
 use serde_json::Value;
 
 use super::error::{DefinitionError, invalid};
-use crate::agent::{CheckRun, CheckSpec};
 
 /// Fields of later versions of Consul that are accepted without effect.
 const IGNORED: [&str; 2] = ["Partition", "EnterpriseMeta"];

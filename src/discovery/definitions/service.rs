@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use agent::CheckSpec;
 use base::go_format::{GoError, quoted};
 use base::go_json::{Fields, mismatch};
 use base::limits::{META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX, NAME_BYTES_MAX};
@@ -12,7 +13,6 @@ use serde_json::Value;
 
 use super::check::{self};
 use super::error::{DefinitionError, invalid};
-use crate::agent::CheckSpec;
 
 /// Fields of later versions of Consul that are accepted without effect.
 const IGNORED: [&str; 3] = ["Partition", "SocketPath", "Locality"];

@@ -21,16 +21,21 @@ const REQUESTS_MAX: usize = 32;
 
 /// The limits of one connection.
 #[derive(Clone, Copy)]
-pub(crate) struct Pipeline {
-    pub(crate) request_bytes_max: usize,
+pub struct Pipeline {
+    /// Maximum length of a request.
+    pub request_bytes_max: usize,
     /// How long the client may take for its next request, after the last one was answered.
-    pub(crate) idle_max: Duration,
+    pub idle_max: Duration,
 }
 
 impl Pipeline {
     /// Calls `answer` for each request, which sends its response to `writer`. When the requests end or
     /// `stop` completes, those in progress are finished. An error of `answer` ends all of them.
-    pub(crate) async fn serve<F: Future<Output = io::Result<()>>>(
+    ///
+    /// # Errors
+    ///
+    /// If the connection fails, or a request is too long.
+    pub async fn serve<F: Future<Output = io::Result<()>>>(
         self,
         reader: ReadHalf<'_>,
         writer: &Mutex<WriteHalf<'_>>,

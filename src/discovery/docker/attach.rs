@@ -3,11 +3,10 @@
 
 use std::net::Ipv4Addr;
 
+use agent::{ContainerError, RunningContainer};
 use ipnet::Ipv4Net;
 use overlay::kernel::{self, Attachment, Uplink};
 use overlay::read_mac;
-
-use crate::agent::{ContainerError, RunningContainer};
 
 /// Maximum length of an interface's name, in bytes. Source: Linux, `IFNAMSIZ`.
 const INTERFACE_BYTES_MAX: usize = 15;

@@ -6,12 +6,12 @@
 
 use base::go_format::{GoError, parse_duration_nanos};
 use base::model::host_port;
+use definitions::{CheckDraft, CheckNumbers};
 use thiserror::Error;
 
 use super::container::{Container, ContainerPort};
 use super::place::Place;
 use super::settings::Settings;
-use crate::definitions::{CheckDraft, CheckNumbers};
 
 /// How often a check runs if the container sets no interval. Source: Registrator.
 const INTERVAL: &str = "10s";

@@ -9,10 +9,10 @@ use base::model::CheckStatus;
 use bollard::models::{
     ContainerInspectResponse, ContainerState, Health, HealthStatusEnum, PortBinding,
 };
+use container_dns::Sandbox;
 use overlay::Connection;
 
 use super::names::connection;
-use crate::container_dns::Sandbox;
 
 /// How long a container may take to end. `docker stop -t` may give it more time than its
 /// configuration says, and a configuration may give it years.
@@ -191,7 +191,7 @@ fn health(health: &Health) -> Option<(CheckStatus, String)> {
     let last = health.log.iter().flatten().next_back();
     let output = last.and_then(|result| result.output.clone());
     let starting = health.status == Some(HealthStatusEnum::STARTING);
-    let text = if starting { crate::agent::HEALTH_STARTING } else { "" };
+    let text = if starting { agent::HEALTH_STARTING } else { "" };
     Some((status, output.filter(|output| !output.is_empty()).unwrap_or_else(|| text.to_owned())))
 }
 
@@ -275,8 +275,7 @@ mod tests {
                     "NetworkSettings": {{"Networks":
                         {{"p": {{"NetworkID": "5170", "IPAddress": "{address}"}}}}}}}}"#
             ));
-            let services =
-                crate::docker::service::services(&found, &crate::docker::Options::default());
+            let services = crate::service::services(&found, &crate::Options::default());
             let services = services.into_iter().map(|(_, found)| found.unwrap().service);
             services.map(|it| format!("{} {}:{}", it.name, it.address, it.port)).collect::<Vec<_>>()
         };

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
+use agent::{Agent, engine_error};
 use base::lifecycle::Shutdown;
 use base::limits::INSPECTIONS_MAX;
 use base::telemetry::LastProblem;
@@ -13,6 +14,7 @@ use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptions;
+use container_dns::ContainerDns;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -26,8 +28,6 @@ use super::process::engine_runs;
 use super::register::Registrar;
 use super::scripts::{SCRIPT_OF_IMAGE, remove_scripts_of_image};
 use super::service::Options;
-use crate::agent::{Agent, engine_error};
-use crate::container_dns::ContainerDns;
 
 /// The pause before the next attempt to reach the Engine.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use agent::engine_error;
 use base::model::{CheckKind, Service};
 use bollard::Docker;
 use bollard::errors::Error;
@@ -10,7 +11,6 @@ use super::container::Container;
 use super::networks::list_networks;
 use super::scripts::remove_scripts_of_image;
 use super::service::{Options, services};
-use crate::agent::engine_error;
 
 /// A port of a running container.
 #[derive(Clone, Debug, PartialEq, Eq)]

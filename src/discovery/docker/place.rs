@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use base::container_naming::ContainerNaming;
 use base::limits::CONTAINER_PORTS_MAX;
 use base::model::ServiceAddress;
 use client::{CONTAINER_TAG, PUBLISHED_TAG};
 
 use super::container::{Container, ContainerPort, Published};
-use super::naming::ContainerNaming;
 use super::settings::Settings;
 
 /// Where others find a port of a container.

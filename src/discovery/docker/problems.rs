@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use agent::Agent;
 use base::environment::{Environment, environment};
 use bollard::models::ContainerInspectResponse;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::container::short_id;
-use crate::agent::Agent;
 
 /// How many restarts are a loop.
 const LOOP_RESTARTS: i64 = 3;

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use agent::{Agent, AgentError, CheckSpec, ReplaceChecks};
+use base::container_naming::ContainerNaming;
 use base::lifecycle::Shutdown;
 use base::limits::STOPPED_MAINTENANCE_MAX;
 use base::model::{CONTAINER_META, CheckStatus, Service};
 use parking_lot::Mutex;
 
 use super::container::Container;
-use super::naming::ContainerNaming;
 use super::problems::Problems;
 use super::service::{Definition, Options, check_id, services};
-use crate::agent::{Agent, AgentError, CheckSpec, ReplaceChecks};
 
 /// The containers' services of one agent.
 pub(super) struct Registrar {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use agent::engine_error;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{
@@ -15,7 +16,6 @@ use bollard::models::{
 use bollard::query_parameters::ListContainersOptions;
 
 use super::networks::list_networks;
-use crate::agent::engine_error;
 
 /// The network through which the Engine connects the containers of our networks to the outside. It
 /// creates this network whenever it needs it.

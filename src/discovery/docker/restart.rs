@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use agent::engine_error;
 use base::lifecycle::Shutdown;
 use bollard::Docker;
 use bollard::errors::Error;
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep};
 
 use super::networks::list_networks;
 use super::process::engine_runs;
-use crate::agent::engine_error;
 
 /// The pause after the first round. Each further one is twice as long, up to [`PAUSE_MAX`].
 const FIRST_PAUSE: Duration = Duration::from_millis(500);

@@ -7,19 +7,19 @@
 
 use std::collections::BTreeMap;
 
+use agent::CheckSpec;
 use base::codec;
+use base::container_naming::ContainerNaming;
 use base::go_format::GoError;
 use base::limits::{BODY_BYTES_MAX, META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
 use base::model::{CONTAINER_META, CheckKind, CheckStatus, Service};
+use definitions::{CheckDraft, DefinitionError, complete_service};
 
 use super::check::{self, Target};
 use super::container::{Container, ContainerPort};
-use super::naming::ContainerNaming;
 use super::place::{NoService, Place, Places, is_unspecified};
 use super::settings::{Settings, split_list};
 use super::traefik::{self, Registered};
-use crate::agent::CheckSpec;
-use crate::definitions::{CheckDraft, DefinitionError, complete_service};
 
 /// The agent sets the status of these checks itself, so they must never expire: ten years, in nanoseconds.
 const NEVER: i64 = 87_600 * 3_600 * 1_000_000_000;
@@ -232,7 +232,7 @@ impl<'a> Port<'a> {
             }
         }
         if let Some((status, output)) = container.health.clone() {
-            let (check, first) = ([id, crate::agent::HEALTH_SUFFIX].concat(), status.as_str());
+            let (check, first) = ([id, agent::HEALTH_SUFFIX].concat(), status.as_str());
             checks.push(set_by_agent(&check, "Docker", first));
             results.push(KnownResult { check, status, output });
         }
@@ -273,10 +273,10 @@ mod tests {
     use std::path::Path;
 
     use base::model::{Instance, Node};
+    use container_dns::Sandbox;
 
     use super::super::container::Published;
     use super::*;
-    use crate::container_dns::Sandbox;
 
     fn container(
         settings: &[(&str, &str)],

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Raw, Record as _};
-use model::overview::Difference;
-use model::template::Template;
-use model::{Service, Version};
+use fleet_types::overview::Difference;
+use fleet_types::template::Template;
+use fleet_types::{Service, Version};
 use planner::commands::edition;
 use serde_json::Value;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base::http_client;
 use base::proxy::Proxies;
 use base::time::wall_seconds;
+use jiff::fmt::rfc2822::DateTimeParser;
 use reqwest::header::{DATE, RETRY_AFTER};
 use reqwest::{Certificate, ClientBuilder, Proxy, Response};
 
@@ -39,5 +40,5 @@ pub(crate) fn retry_after(answer: &Response) -> Option<Duration> {
 }
 
 fn date(text: &str) -> Option<u64> {
-    chrono::DateTime::parse_from_rfc2822(text).ok()?.timestamp().try_into().ok()
+    DateTimeParser::new().parse_timestamp(text).ok()?.as_second().try_into().ok()
 }

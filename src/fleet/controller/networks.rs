@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use base::time;
+use fleet_types::{Host, Network};
 use ipnet::Ipv4Net;
-use model::{Host, Network};
 use overlay::{Directory, DirectoryError, NetworkRecord, NewNetwork, free_ipv6_prefix, overlap};
 use tokio::time::sleep;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::{codec, time};
 use client::{Client, Post};
-use model::{Measurement, SAMPLE_INTERVAL, Sample};
+use fleet_types::{Measurement, SAMPLE_INTERVAL, Sample};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -97,7 +97,7 @@ pub(crate) fn decode(post: &Post) -> Option<(Measurement, Duration)> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::ContainerUse;
+    use fleet_types::ContainerUse;
 
     use super::*;
 

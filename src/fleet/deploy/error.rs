@@ -1,7 +1,7 @@
 //! The failures that this crate finds itself, and their sentences.
 
 /// Why a change was not sent, or can't be followed. A deployment that the fleet fails to carry out is no error,
-/// but an [`Outcome`](model::outcome::Outcome).
+/// but an [`Outcome`](fleet_types::outcome::Outcome).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the sentence of each variant explains it")]
 pub enum DeployError {

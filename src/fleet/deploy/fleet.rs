@@ -11,8 +11,10 @@ use base::lifecycle::Tasks;
 use bollard::Docker;
 use engines::Engines;
 use engines::tunnel::{self, Link, Pings, Purpose, Socket, Stream};
+use fleet_types::api::{
+    Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
+};
 use futures::future::BoxFuture;
-use model::api::{Accepted, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView};
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -123,7 +125,7 @@ impl Fleet {
     }
 
     /// Returns the options of the fleet, after it has stored `new`.
-    pub async fn options(&self, new: Option<model::Options>) -> Result<model::Options> {
+    pub async fn options(&self, new: Option<fleet_types::Options>) -> Result<fleet_types::Options> {
         let route = "internal/compose/options";
         self.call(new.map_or_else(|| Ok(get(route)), |new| put(route, &new))?).await
     }

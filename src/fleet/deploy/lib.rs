@@ -8,7 +8,7 @@
 //!
 //! A server can't read the user's files, and a tag may move while hosts pull it. So a deployment has everything
 //! that a container needs: the files that travel with it, its secrets, and an image whose bytes are fixed.
-//! The controller decides whether it has succeeded; see [`model::outcome`].
+//! The controller decides whether it has succeeded; see [`fleet_types::outcome`].
 //!
 //! ```no_run
 //! use portolan_deploy::{AdminSocket, Fleet, Sent, Up, UpOptions};

@@ -7,10 +7,10 @@ use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
 use engines::Engines as _;
 use engines::logs::split_log_time;
+use fleet_types::api::{ContainerView, ProjectView};
+use fleet_types::outcome::{Expectation, Obstacle, Outcome};
+use fleet_types::{Health, Project, RolloutStatus, Trouble};
 use futures::{StreamExt as _, TryStreamExt as _};
-use model::api::{ContainerView, ProjectView};
-use model::outcome::{Expectation, Obstacle, Outcome};
-use model::{Health, Project, RolloutStatus, Trouble};
 use tokio::time::timeout;
 
 use crate::fleet::Fleet;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use model::api::{Change, Decision, Manner, ProjectView};
-use model::outcome::{Expectation, Outcome};
+use fleet_types::api::{Change, Decision, Manner, ProjectView};
+use fleet_types::outcome::{Expectation, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::error::DeployError;

@@ -7,9 +7,9 @@ use base::environment::{all_variables, environment};
 use bollard::Docker;
 use compose::Project;
 use engines::{Engines as _, found};
-use model::api::{Deployment, FleetView, ProjectView};
-use model::confinement::check_template;
-use model::{DataHome, Phase};
+use fleet_types::api::{Deployment, FleetView, ProjectView};
+use fleet_types::confinement::check_template;
+use fleet_types::{DataHome, Phase};
 
 use crate::error::DeployError;
 use crate::files::Files;
@@ -187,7 +187,8 @@ impl FleetSnapshot {
 
     /// Notes the subnets that the networks have, or had, under Docker Compose.
     async fn add_former_subnets(&self, deployment: &mut Deployment) -> Result<()> {
-        let free = |network: &model::Network| !network.is_external && network.subnet.is_none();
+        let free =
+            |network: &fleet_types::Network| !network.is_external && network.subnet.is_none();
         for (name, network) in deployment.networks.iter_mut().filter(|(_, network)| free(network)) {
             let stored = self.stored.as_ref().and_then(|view| view.project.networks.get(name));
             network.former_subnet = stored.and_then(|stored| stored.former_subnet);
@@ -214,7 +215,8 @@ impl FleetSnapshot {
         let at_home =
             Context { is_folder_on_home: true, trees: Some([].into()), ..context.clone() };
         let services = translate(project, &at_home)?.deployment.services;
-        let needs_home = |own: &model::Service| own.placement.home.is_some() && !own.is_global;
+        let needs_home =
+            |own: &fleet_types::Service| own.placement.home.is_some() && !own.is_global;
         match services.into_iter().find(|(_, definition)| needs_home(&definition.service)) {
             Some((service, _)) => Err(DeployError::HomeLost { service, home, server }.into()),
             None => Ok(()),
@@ -259,7 +261,7 @@ impl FleetSnapshot {
         };
         let alive = view.containers.iter().filter(|copy| copy.report.phase != Phase::Exited);
         let alive: BTreeSet<_> = alive.map(|copy| &copy.instance.service).collect();
-        let is_orphan = |(name, service): &(&String, &model::Service)| {
+        let is_orphan = |(name, service): &(&String, &fleet_types::Service)| {
             let is_known = project.services.contains_key(*name)
                 || project.disabled_services.contains_key(*name);
             !is_known && (service.one_off_of.is_none() || !alive.contains(name))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use compose::Project;
-use model::api::{Change, Deployment, Manner};
+use fleet_types::api::{Change, Deployment, Manner};
 
 use crate::error::DeployError;
 use crate::files::renew_mounts;
@@ -123,8 +123,10 @@ impl<'a> Up<'a> {
             return Err(DeployError::BackupsUnknown.into());
         }
         let mut routes = deployment.services.values().flat_map(|own| &own.service.routes);
-        if !snapshot.hosts.knows_route_options && routes.any(model::ingress::Route::has_options) {
-            anyhow::bail!(model::IngressProblem::ServersOutdated);
+        if !snapshot.hosts.knows_route_options
+            && routes.any(fleet_types::ingress::Route::has_options)
+        {
+            anyhow::bail!(fleet_types::IngressProblem::ServersOutdated);
         }
         if let Some(view) = &snapshot.stored {
             let opened = opened_routes(&view.project, &deployment);
@@ -154,7 +156,7 @@ impl<'a> Up<'a> {
 }
 
 /// A warning for each protected route that the deployment opens, as an outdated file would.
-fn opened_routes(stored: &model::Project, deployment: &Deployment) -> Vec<String> {
+fn opened_routes(stored: &fleet_types::Project, deployment: &Deployment) -> Vec<String> {
     let stays = |name: &str| {
         stored.services.contains_key(name)
             && (!deployment.services.contains_key(name) || deployment.keep.contains(name))

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use model::api::ProjectView;
-use model::outcome::{Expectation, Obstacle, Outcome, OutcomeTracker};
+use fleet_types::api::ProjectView;
+use fleet_types::outcome::{Expectation, Obstacle, Outcome, OutcomeTracker};
 
 /// The shortest pause between two reads of the project.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,7 +21,7 @@ const CONTROLLER_LAG_MAX: Duration = Duration::from_secs(3);
 pub enum Decider {
     /// The controller, which has stored it with the version.
     Controller,
-    /// The client, by the same rules. [`model::outcome`] says when that happens.
+    /// The client, by the same rules. [`fleet_types::outcome`] says when that happens.
     Client,
 }
 
@@ -85,7 +85,7 @@ impl Waiter {
 
 #[cfg(test)]
 mod tests {
-    use model::Version;
+    use fleet_types::Version;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
-use model::saved_logs::{LogQuery, SavedLog};
+use fleet_types::saved_logs::{LogQuery, SavedLog};
+use jiff::Timestamp;
 use tokio::time::timeout;
 
 use crate::connect::Engines;
@@ -40,11 +40,11 @@ impl SavedLogs {
 }
 
 /// Splits a part of a log that an Engine sends into its time and the container's bytes.
-pub fn split_log_time(part: &[u8]) -> (Option<DateTime<Utc>>, &[u8]) {
+pub fn split_log_time(part: &[u8]) -> (Option<Timestamp>, &[u8]) {
     let split = || {
         let (time, text) = part.split_at(part.iter().position(|byte| *byte == b' ')?);
-        let time = DateTime::parse_from_rfc3339(str::from_utf8(time).ok()?).ok()?;
-        Some((Some(time.to_utc()), text.get(1..)?))
+        let time = str::from_utf8(time).ok()?.parse::<Timestamp>().ok()?;
+        Some((Some(time), text.get(1..)?))
     };
     split().unwrap_or((None, part))
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::images::KeptImages;
-use model::template::{Credentials, Template};
-use model::{Host, Report, Sample};
+use fleet_types::images::KeptImages;
+use fleet_types::template::{Credentials, Template};
+use fleet_types::{Host, Report, Sample};
 
 /// Why the engine did not do something.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

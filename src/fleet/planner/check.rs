@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::limits::SINGLETON_DELAY;
-use model::{Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted};
+use fleet_types::limits::SINGLETON_DELAY;
+use fleet_types::{
+    Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted,
+};
 
 use crate::plan::Plan;
 

@@ -1,6 +1,6 @@
 //! Decides what the scheduler does next. No function here reads a clock, the store or the network.
 //!
-//! Each decision is a function from the records ([`State`](model::State)) to new records, which the caller writes. So
+//! Each decision is a function from the records ([`State`](fleet_types::State)) to new records, which the caller writes. So
 //! the same input gives the same result, a test needs no cluster, and `--dry-run` runs the real code.
 //!
 //! | input | function | result |

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use model::Service;
-use model::template::Template;
+use fleet_types::Service;
+use fleet_types::template::Template;
 use serde_json::Value;
 
 /// Paths that each host has for itself.

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::api::{Change, Definition, Deployment};
-use model::template::Template;
-use model::{Host, Progress, Project, Report, Resources, Service, State, Wanted};
+use fleet_types::api::{Change, Definition, Deployment};
+use fleet_types::template::Template;
+use fleet_types::{Host, Progress, Project, Report, Resources, Service, State, Wanted};
 use serde_json::{Value, json};
 
 use crate::check::check;
@@ -58,7 +58,7 @@ impl Fleet {
                     .placement
                     .volumes
                     .iter()
-                    .map(|volume| (volume.clone(), model::Volume::default())),
+                    .map(|volume| (volume.clone(), fleet_types::Volume::default())),
             );
             deployment
                 .services
@@ -184,7 +184,7 @@ impl Fleet {
     /// The hosts of a service's containers, sorted.
     pub fn hosts(&self, service: &str) -> String {
         let all = self.state.assignments.get("p").into_iter().flatten();
-        let of = |(host, assignment): (&String, &model::Assignment)| {
+        let of = |(host, assignment): (&String, &fleet_types::Assignment)| {
             vec![
                 host.clone();
                 assignment.instances.values().filter(|instance| instance.service == service).count()

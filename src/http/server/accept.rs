@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::http) enum Peer {
+pub enum Peer {
     /// The addresses of both ends.
     Tcp { client: SocketAddr, server: SocketAddr },
     /// The process that has connected to a Unix socket.
@@ -21,7 +21,7 @@ pub(in crate::http) enum Peer {
 
 impl Peer {
     /// Whether the client has connected to a loopback address.
-    pub(in crate::http) fn is_at_loopback(self) -> bool {
+    pub fn is_at_loopback(self) -> bool {
         matches!(self, Self::Tcp { server, .. } if server.ip().to_canonical().is_loopback())
     }
 }
@@ -30,7 +30,7 @@ impl Peer {
 type Accepted<S> = io::Result<(S, IpAddr, Peer)>;
 
 /// A listening socket.
-pub(in crate::http) trait Accept {
+pub trait Accept {
     type Stream: AsyncRead + AsyncWrite + AsRawFd + Unpin + Send + 'static;
 
     /// Waits for a connection. Cancel safe.
@@ -59,4 +59,12 @@ impl Accept for UnixListener {
         let peer = stream.peer_cred().map_or(Peer::Unknown, Peer::Unix);
         Ok((stream, Ipv4Addr::LOCALHOST.into(), peer))
     }
+}
+
+/// A socket at which clients connect.
+pub enum Listener {
+    /// A TCP port.
+    Tcp(TcpListener),
+    /// A Unix socket.
+    Unix(UnixListener),
 }

@@ -15,6 +15,8 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, Request, Response};
+use base::lifecycle::Shutdown;
+use base::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 use engines::tunnel::Socket;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -27,8 +29,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::activity::Activity;
 use super::request_body::take_body;
 use super::stream::{ClientStream, SharedStream};
-use crate::lifecycle::Shutdown;
-use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
 /// Maximum time that the current request of a connection may take after the shutdown signal.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -44,22 +44,20 @@ struct HungUp;
 /// An extension of a response with the status 101: what serves the connection afterwards, without time
 /// limits. Its future is dropped at the shutdown signal.
 #[derive(Clone)]
-pub(in crate::http) struct Takeover(Arc<Serve>);
+pub struct Takeover(Arc<Serve>);
 
 type Serve = dyn Fn(Box<dyn Socket>) -> BoxFuture<'static, ()> + Send + Sync;
 
 impl Takeover {
-    pub(in crate::http) fn new(
+    pub fn new(
         serve: impl Fn(Box<dyn Socket>) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(serve))
     }
 
     /// The same, but it closes the connection when the future that `end` makes has ended.
-    pub(in crate::http) fn until(
-        self,
-        end: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
-    ) -> Self {
+    #[must_use]
+    pub fn until(self, end: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static) -> Self {
         Self::new(move |socket| {
             let either = futures::future::select(self.0(socket), end());
             Box::pin(async { drop(either.await) })

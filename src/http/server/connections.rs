@@ -13,7 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::activity::Activity;
-use crate::http::load::quota::{Amounts, Quota, Share};
+use crate::quota::{Amounts, Quota, Share};
 
 /// The open connections of a listener, and the quota of each client address that has open
 /// connections.

@@ -11,6 +11,8 @@ use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, Request, Response};
+use base::lifecycle::{Shutdown, Tasks};
+use base::limits::HTTP_HEAD_BYTES_MAX;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::{Frame, Incoming, SizeHint};
@@ -26,8 +28,6 @@ use super::grpc::GrpcOptions;
 use super::http2::{Spawner, Streams, Wait};
 use super::peeked::Peeked;
 use super::stream::{ClientStream, SharedStream};
-use crate::lifecycle::{Shutdown, Tasks};
-use crate::limits::HTTP_HEAD_BYTES_MAX;
 
 /// How many bytes a client may send ahead on one stream.
 const STREAM_WINDOW: u32 = 256 * 1024;

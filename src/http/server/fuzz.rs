@@ -1,10 +1,11 @@
 //! The fuzz target for the rewriter of `:authority`.
 
+use base::fuzz::{Input, Target};
+
 use super::authority::{AuthorityRewriter, HEADERS, HUFFMAN_X, PREFACE_BYTES, SERVICE_PREFIX};
-use crate::fuzz::{Input, Target};
 
 /// Rewrites the frames of a connection. The first byte of an input chooses the size of the reads.
-pub(in crate::http) const TARGET: Target = Target {
+pub const TARGET: Target = Target {
     name: "http-authority",
     about: "frames of HTTP/2: only headers of etcd's clients change, however the bytes arrive",
     memory: 1024 * 1024,

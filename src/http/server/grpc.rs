@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
+use base::lifecycle::Tasks;
+use base::limits::HTTP_HEAD_TIME_MAX;
+use base::telemetry::Metrics;
 use futures::future::BoxFuture;
 use tls::Credentials;
 use tokio::time::timeout;
@@ -17,10 +20,7 @@ use super::activity::Activity;
 use super::listener::{Limits, accept};
 use super::peeked::Peeked;
 use super::{duplex, https};
-use crate::http::Listener;
-use crate::lifecycle::Tasks;
-use crate::limits::HTTP_HEAD_TIME_MAX;
-use crate::telemetry::Metrics;
+use crate::Listener;
 
 /// The first byte of TLS.
 const HANDSHAKE: u8 = 22;
@@ -28,25 +28,25 @@ const HANDSHAKE: u8 = 22;
 const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A socket at which clients speak gRPC or HTTP.
-pub(crate) struct GrpcListener {
-    pub(crate) socket: Listener,
+pub struct GrpcListener {
+    pub socket: Listener,
     /// With these, clients use TLS. Each handshake looks whether their files have changed.
-    pub(crate) credentials: Option<Credentials>,
+    pub credentials: Option<Credentials>,
     /// Whether clients may do without TLS although there are credentials.
-    pub(crate) accepts_plain: bool,
-    pub(crate) options: GrpcOptions,
-    pub(crate) metrics: Metrics,
+    pub accepts_plain: bool,
+    pub options: GrpcOptions,
+    pub metrics: Metrics,
 }
 
 /// The settings of HTTP/2. The defaults are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct GrpcOptions {
+pub struct GrpcOptions {
     /// Maximum number of requests of one connection at the same time.
-    pub(crate) streams_max: u32,
+    pub streams_max: u32,
     /// After so long a silence, the client gets a ping. Zero switches pings off.
-    pub(crate) ping_interval: Duration,
+    pub ping_interval: Duration,
     /// How long the answer to a ping may take. Zero switches pings off.
-    pub(crate) ping_timeout: Duration,
+    pub ping_timeout: Duration,
 }
 
 impl Default for GrpcOptions {
@@ -61,10 +61,10 @@ impl Default for GrpcOptions {
 
 /// What the handshake of a connection has shown.
 #[derive(Default)]
-pub(crate) struct Security {
-    pub(crate) has_tls: bool,
+pub struct Security {
+    pub has_tls: bool,
     /// The common name in the client's verified certificate. It is empty if the certificate has none.
-    pub(crate) common_name: Option<Arc<str>>,
+    pub common_name: Option<Arc<str>>,
 }
 
 type Answer = dyn Fn(&Security, Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync;
@@ -79,7 +79,7 @@ struct Port {
 
 impl GrpcListener {
     /// Answers requests until the shutdown of `tasks`.
-    pub(crate) async fn serve(self, answer: Box<Answer>, tasks: Tasks) {
+    pub async fn serve(self, answer: Box<Answer>, tasks: Tasks) {
         let Self { socket, credentials, accepts_plain, options, metrics } = self;
         let port = Arc::new(Port { credentials, accepts_plain, options, answer, tasks });
         match socket {

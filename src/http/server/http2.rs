@@ -14,6 +14,11 @@ use std::task::{Context, Poll};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::HOST;
 use axum::http::{HeaderValue, Method, Request, Response};
+use base::lifecycle::Tasks;
+use base::limits::{
+    HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
+};
+use base::time;
 use futures::task::AtomicWaker;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::http2;
@@ -25,11 +30,6 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::activity::Activity;
 use super::connection::DRAIN_MAX;
-use crate::lifecycle::Tasks;
-use crate::limits::{
-    HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
-};
-use crate::time;
 
 /// Maximum number of requests at the same time. Source: Go's server.
 const STREAMS_MAX: u32 = 250;

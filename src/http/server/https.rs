@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
+use base::lifecycle::Tasks;
+use base::telemetry::Metrics;
 use rustls::HandshakeKind;
 use tls::Credentials;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -19,9 +21,7 @@ use tokio_rustls::server::TlsStream;
 use super::accept::Peer;
 use super::listener::{Limits, accept, refuse};
 use super::{connection, http2};
-use crate::http::load::quota::Quota;
-use crate::lifecycle::Tasks;
-use crate::telemetry::Metrics;
+use crate::quota::Quota;
 
 /// The answer to plain HTTP. Source: Go's server.
 const NOT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n\
@@ -45,7 +45,7 @@ pub struct TlsListener {
 }
 
 /// Like [`super::run`], with TLS.
-pub(in crate::http) async fn run_tls<A, F>(
+pub async fn run_tls<A, F>(
     listener: TlsListener,
     limits: Limits,
     metrics: Metrics,

@@ -8,6 +8,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
+use base::lifecycle::Tasks;
+use base::limits::{
+    HTTP_CONNECTIONS_A_CLIENT, HTTP_CONNECTIONS_MAX, HTTP_FILES_LEFT, HTTP_REFUSALS_MAX,
+};
+use base::telemetry::{Metrics, open_files_threshold};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Semaphore;
 
@@ -15,12 +20,7 @@ use super::accept::{Accept, Peer};
 use super::activity::Activity;
 use super::connection;
 use super::connections::Connections;
-use crate::http::load::quota::{Amounts, Quota, Share};
-use crate::lifecycle::Tasks;
-use crate::limits::{
-    HTTP_CONNECTIONS_A_CLIENT, HTTP_CONNECTIONS_MAX, HTTP_FILES_LEFT, HTTP_REFUSALS_MAX,
-};
-use crate::telemetry::{Metrics, open_files_threshold};
+use crate::quota::{Amounts, Quota, Share};
 
 /// How long the listener pauses after it failed to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -38,7 +38,7 @@ const REFUSAL: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/pl
 
 /// The limits of a listener.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Limits {
+pub struct Limits {
     /// Maximum number of connections of one client address. 0 means no limit, as in Consul. The
     /// number may change at any time.
     pub connections_a_client: Arc<AtomicUsize>,
@@ -71,7 +71,7 @@ impl Default for Limits {
 ///
 /// `answer` is called with each request, the quota of its client, and the other end of its
 /// connection. Its future is dropped when the client hangs up.
-pub(in crate::http) async fn run<A, F>(
+pub async fn run<A, F>(
     listener: impl Accept,
     limits: Limits,
     metrics: Metrics,

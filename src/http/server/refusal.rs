@@ -1,7 +1,7 @@
 //! Explains refused requests. hyper refuses a request whose head is too long before this program
 //! sees the request, and its answer has no body. The stream replaces this answer.
 
-use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
+use base::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
 /// An answer that is sent instead of hyper's.
 #[derive(Debug)]

@@ -13,16 +13,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use base::limits::{
+    HTTP_EARLY_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
+};
+use base::time;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use super::activity::{Activity, Phase};
 use super::refusal::Refusal;
-use crate::limits::{
-    HTTP_EARLY_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
-};
-use crate::time;
 
 /// Maximum number of bytes in one read while the client waits for its answer.
 const WATCH_BYTES: usize = 512;

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
+use base::lifecycle::Tasks;
+use base::limits::{
+    HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
+};
+use base::telemetry::Metrics;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
 use super::{Limits, run};
-use crate::http::load::quota::{Amounts, Quota, Resource};
-use crate::lifecycle::Tasks;
-use crate::limits::{
-    HTTP_HEAD_BYTES_MAX, HTTP_HEAD_TIME_MAX, HTTP_IDLE_MAX, HTTP_WRITE_SILENCE_MAX,
-};
-use crate::telemetry::Metrics;
+use crate::quota::{Amounts, Quota, Resource};
 
 /// Starts a listener and returns its address.
 async fn start<A, F>(limits: Limits, answer: A) -> (Tasks, std::net::SocketAddr)

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use config::WanOptions;
 use datacenters::{Datacenters, LinkError, Refusal};
 use futures::future::{join_all, try_join};
 
-use crate::config::WanOptions;
-use crate::node::NodeError;
+use crate::NodeError;
 
 /// After one address has answered, the pause for the others grows up to this time.
 const PAUSE_MAX: Duration = Duration::from_mins(1);

@@ -6,24 +6,24 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use config::Config;
 use datacenters::{ADDRESS_TAG, Datacenters, PORT_TAG};
 use socket2::Type;
 use tokio::net::TcpListener;
 
-use crate::config::Config;
-use crate::lifecycle::Tasks;
-use crate::node::{NodeError, listen};
+use crate::{NodeError, listen};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-pub(in crate::node) enum Port {
+pub(crate) enum Port {
     Off,
     Open(TcpListener),
     Failed(SocketAddr, NodeError),
 }
 
 impl Port {
-    pub(in crate::node) fn open(config: &Config) -> Result<Self, NodeError> {
+    pub(crate) fn open(config: &Config) -> Result<Self, NodeError> {
         // Others could not learn a port that the system chooses.
         let port = config.ports.serf_wan.filter(|&port| config.server && port != 0);
         let Some(port) = port else { return Ok(Self::Off) };
@@ -73,7 +73,7 @@ fn bind(at: SocketAddr) -> Result<TcpListener, NodeError> {
 }
 
 /// The gossip tags from which the other servers learn where this one accepts links.
-pub(in crate::node) fn tags(config: &Config) -> impl Iterator<Item = (&'static str, String)> {
+pub(crate) fn tags(config: &Config) -> impl Iterator<Item = (&'static str, String)> {
     let bound = config.wan.bind_addr.filter(|at| !at.is_unspecified() && *at != config.bind_addr);
     let address = config.advertise.wan.or(bound).map(|at| (ADDRESS_TAG, at.to_string()));
     config.ports.serf_wan.map(|port| (PORT_TAG, port.to_string())).into_iter().chain(address)

@@ -3,28 +3,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::model::{Member, Unavailable, host_port};
+use base::telemetry::DatacenterFigures;
 use client::{Credential, LinkCall, Request, Response, SendError, ServerClientOptions};
 use datacenters::{Datacenters, Host, LinkStatus, Options, Shared};
 use futures::future::BoxFuture;
+use server::replica::{Replica, ServerClient};
 use tokio::sync::mpsc;
 
 use super::join::join;
 use super::port::Port;
-use crate::lifecycle::Tasks;
-use crate::model::{Member, Unavailable, host_port};
-use crate::node::link_calls::LinkCalls;
-use crate::node::local::LocalNode;
-use crate::node::start::Core;
-use crate::node::{NodeError, options};
-use crate::replica::{Replica, ServerClient};
-use crate::telemetry::DatacenterFigures;
+use crate::link_calls::LinkCalls;
+use crate::local::LocalNode;
+use crate::start::Core;
+use crate::{NodeError, options};
 
 /// See [`ServerClientOptions::patience`].
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The running links of a server.
-pub(in crate::node) struct Wan {
-    pub(in crate::node) links: Datacenters,
+pub(crate) struct Wan {
+    pub(crate) links: Datacenters,
     replica: Replica,
     server: Arc<Server>,
     join_failure: mpsc::Receiver<NodeError>,
@@ -32,12 +32,7 @@ pub(in crate::node) struct Wan {
 
 impl Wan {
     /// Returns `None` on an agent without a server. `tasks` must stop before the links.
-    pub(in crate::node) fn start(
-        local: &LocalNode,
-        core: &Core,
-        port: Port,
-        tasks: &Tasks,
-    ) -> Option<Self> {
+    pub(crate) fn start(local: &LocalNode, core: &Core, port: Port, tasks: &Tasks) -> Option<Self> {
         let (replica, config) = (core.role.replica()?.clone(), &local.config);
         let options = Options {
             datacenter: config.datacenter.clone(),
@@ -82,12 +77,12 @@ impl Wan {
     }
 
     /// Waits until the options have joined their datacenters, or have failed for good. Cancel safe.
-    pub(in crate::node) async fn join_failure(&mut self) -> Option<NodeError> {
+    pub(crate) async fn join_failure(&mut self) -> Option<NodeError> {
         self.join_failure.recv().await
     }
 
     /// Hands the connections to other servers, and drops the references that keep the replica alive.
-    pub(in crate::node) async fn stop(self, core: &Core) {
+    pub(crate) async fn stop(self, core: &Core) {
         self.links.stop().await;
         self.replica.set_links(None);
         core.metrics.report_datacenters(Vec::new);

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use base::lifecycle::Tasks;
+use base::telemetry::Metrics;
 use etcd_api::{Backends, Cluster, Connection, Etcd, Serves, Settings};
 use futures::FutureExt as _;
+use http_server::{GrpcListener, Security};
+use server::replica::Replica;
 
-use crate::http::{GrpcListener, Security};
-use crate::lifecycle::Tasks;
-use crate::replica::Replica;
-use crate::telemetry::Metrics;
-
-pub(in crate::node) fn start_api(
+/// Starts etcd's API on a replica.
+pub fn start_api(
     replica: &Replica,
     cluster: Arc<dyn Cluster>,
     settings: Settings,
@@ -39,12 +39,7 @@ pub(in crate::node) fn start_api(
 }
 
 /// Answers at a listener until the shutdown of `tasks`.
-pub(in crate::node) fn serve(
-    etcd: &Arc<Etcd>,
-    listener: GrpcListener,
-    serves: Serves,
-    tasks: &Tasks,
-) {
+pub fn serve(etcd: &Arc<Etcd>, listener: GrpcListener, serves: Serves, tasks: &Tasks) {
     let etcd = Arc::clone(etcd);
     let answer = move |security: &Security, request| {
         let (has_tls, common_name) = (security.has_tls, security.common_name.clone());

@@ -6,5 +6,5 @@
 mod api;
 mod port;
 
-pub(super) use api::{serve, start_api};
+pub use api::{serve, start_api};
 pub(super) use port::{check_addresses, client_urls, start};

@@ -6,33 +6,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use acl::Resolver;
+use base::lifecycle::Tasks;
+use base::limits::LATE_ENDPOINTS_MAX;
+use base::telemetry::Metrics;
+use config::{Config, EtcdOptions, ListenAddress, UnixSockets};
 use etcd_api::{Etcd, Serves};
+use http_server::{GrpcListener, GrpcOptions};
+use server::replica::Replica;
 use tls::Credentials;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{serve, start_api};
-use crate::config::{Config, EtcdOptions, ListenAddress, UnixSockets};
-use crate::http::{GrpcListener, GrpcOptions};
-use crate::lifecycle::Tasks;
-use crate::limits::LATE_ENDPOINTS_MAX;
-use crate::node::etcd_cluster::ServerCluster;
-use crate::node::local::LocalNode;
-use crate::node::space_port::{self, PERIOD, ip_addresses, is_loopback};
-use crate::node::start::Core;
-use crate::node::unix_socket::SocketFile;
-use crate::node::{NodeError, endpoints};
-use crate::replica::Replica;
-use crate::telemetry::Metrics;
+use crate::etcd_cluster::ServerCluster;
+use crate::local::LocalNode;
+use crate::space_port::{PERIOD, ip_addresses, is_loopback};
+use crate::start::Core;
+use crate::unix_socket::SocketFile;
+use crate::{NodeError, endpoints, space_port};
 
 /// Fails at the start if the port could not be opened later.
-pub(in crate::node) fn check_addresses(config: &Config) -> Result<(), NodeError> {
+pub(crate) fn check_addresses(config: &Config) -> Result<(), NodeError> {
     let options = config.etcd.as_ref().filter(|_| config.server);
     options.map_or(Ok(()), |options| space_port::check_free("etcd", &options.addresses))
 }
 
 /// Where clients reach this server, separated by commas. `None` if it has no port for them.
-pub(in crate::node) fn client_urls(local: &LocalNode) -> Option<String> {
+pub(crate) fn client_urls(local: &LocalNode) -> Option<String> {
     let options = local.config.etcd.as_ref().filter(|_| local.config.server)?;
     if !options.advertise_urls.is_empty() {
         return Some(options.advertise_urls.join(","));
@@ -47,7 +47,7 @@ pub(in crate::node) fn client_urls(local: &LocalNode) -> Option<String> {
 }
 
 /// Serves the port if it is configured. `warning` gets what `status` shall show about it.
-pub(in crate::node) fn start(
+pub(crate) fn start(
     local: &LocalNode,
     core: &Core,
     warning: watch::Sender<Option<String>>,

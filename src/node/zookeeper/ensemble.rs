@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use acl::Resolver;
+use base::model::Space;
+use server::replica::Replica;
 use zookeeper_api::{Ensemble, Mode};
-
-use crate::model::Space;
-use crate::replica::Replica;
 
 /// The leader counts a follower that has answered within this time.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(2);
@@ -29,7 +28,7 @@ fn short_id(number: u64) -> u64 {
 
 /// The number of servers that follow this leader, and of the voters among them. Solr reports a broken ensemble
 /// if a dead server is counted.
-pub(in crate::node) fn count_followers(replica: &Replica) -> Option<(usize, usize)> {
+pub fn count_followers(replica: &Replica) -> Option<(usize, usize)> {
     let mut servers = replica.health_if_leader()?;
     servers.retain(|server| {
         !server.leader && server.last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)

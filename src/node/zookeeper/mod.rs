@@ -7,5 +7,5 @@ mod ensemble;
 mod port;
 mod report;
 
-pub(super) use ensemble::count_followers;
+pub use ensemble::count_followers;
 pub(super) use port::{check, start};

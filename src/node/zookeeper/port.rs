@@ -7,6 +7,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use access::Stage;
+use base::lifecycle::Tasks;
+use base::limits::LATE_ENDPOINTS_MAX;
+use config::{ListenAddress, ZooKeeperOptions};
 use socket2::Type;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -15,14 +18,11 @@ use zookeeper_tree::Tree;
 
 use super::ensemble::ServerEnsemble;
 use super::report;
-use crate::config::{ListenAddress, ZooKeeperOptions};
-use crate::lifecycle::Tasks;
-use crate::limits::LATE_ENDPOINTS_MAX;
-use crate::node::endpoints::{Servers, client_port};
-use crate::node::local::LocalNode;
-use crate::node::space_port::{self, PERIOD, is_loopback};
-use crate::node::start::Core;
-use crate::node::{NodeError, listen};
+use crate::endpoints::{Servers, client_port};
+use crate::local::LocalNode;
+use crate::space_port::{PERIOD, is_loopback};
+use crate::start::Core;
+use crate::{NodeError, listen, space_port};
 
 /// The length of the queue of new connections. All clients of a server that has died arrive at once.
 const BACKLOG: i32 = 4096;
@@ -30,7 +30,7 @@ const NEEDS_SERVER: &str =
     "ports.zookeeper needs a server, and this agent is none. Set it only on the servers";
 
 /// Fails at the start if the port could not be opened later.
-pub(in crate::node) fn check(local: &LocalNode) -> Result<(), NodeError> {
+pub(crate) fn check(local: &LocalNode) -> Result<(), NodeError> {
     match &local.config.zookeeper {
         Some(options) if local.config.server => {
             space_port::check_free("zookeeper", &options.addresses)
@@ -44,7 +44,7 @@ pub(in crate::node) fn check(local: &LocalNode) -> Result<(), NodeError> {
 }
 
 /// Serves the port if it is configured, and reports about the tree.
-pub(in crate::node) fn start(local: &LocalNode, core: &Core, servers: &Servers, tasks: &Tasks) {
+pub(crate) fn start(local: &LocalNode, core: &Core, servers: &Servers, tasks: &Tasks) {
     let started = Arc::default();
     report::start(&local.config, servers, Arc::clone(&started), tasks);
     let Some(mut options) = local.config.zookeeper.clone() else { return };

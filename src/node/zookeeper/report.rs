@@ -6,20 +6,20 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use agent::Agent;
+use base::lifecycle::Tasks;
+use base::model::Space;
 use base::space::{Machine as _, Replicated as _};
-use model::backups::size;
-use model::zookeeper::{ZooKeeperProblem, ZooKeeperUsage};
+use config::Config;
+use fleet_types::backups::size;
+use fleet_types::zookeeper::{ZooKeeperProblem, ZooKeeperUsage};
 use parking_lot::Mutex;
+use server::replica::Replica;
 use zookeeper_api::Server;
 use zookeeper_tree::Tree;
 
-use crate::agent::Agent;
-use crate::config::Config;
-use crate::lifecycle::Tasks;
-use crate::model::Space;
-use crate::node::endpoints::Servers;
-use crate::node::etcd_report::{NEARLY_FULL, STILL_NEARLY_FULL};
-use crate::replica::Replica;
+use crate::endpoints::Servers;
+use crate::etcd_report::{NEARLY_FULL, STILL_NEARLY_FULL};
 
 const ROUND: Duration = Duration::from_secs(1);
 /// The tree counts as full from this percentage of the quota, because the write that would fill it is refused.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base::model::{
     ClusterTime, Command, Reply, Space, SpaceOperation, SpaceRefusal, SpaceRow, Unavailable,
 };
-use base::space::{Machine, Pending, Progress, Replicated};
+use base::space::{Keyspaces, Machine, Pending, Progress, Replicated};
 use base::{codec, limits, time};
 use bytes::Bytes;
 use parking_lot::MappedRwLockReadGuard;
@@ -95,6 +95,20 @@ impl Replica {
     /// Whether every server of the cluster has this keyspace. False until this server knows the others.
     pub fn serves(&self, space: Space) -> bool {
         !self.inner.raft.now().peers.is_empty() && self.inner.supports(space.needs())
+    }
+}
+
+impl Keyspaces for Replica {
+    fn keyspace<M: Machine>(&self) -> impl Replicated<M> {
+        self.space::<M>()
+    }
+
+    async fn restore_keyspace<M: Machine>(
+        &self,
+        rows: impl Iterator<Item = SpaceRow> + Send,
+        overwrite: bool,
+    ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
+        self.space::<M>().restore(rows, overwrite).await
     }
 }
 

@@ -109,7 +109,7 @@ pub(super) fn kind(byte: u8) -> Option<Kind> {
 
 /// How many records of a snapshot are not imported, by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LeftOut(BTreeMap<(&'static str, &'static str), Records>);
+pub struct LeftOut(BTreeMap<(&'static str, &'static str), Records>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Records {
@@ -120,7 +120,7 @@ struct Records {
 
 impl LeftOut {
     /// Whether every record is imported.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

@@ -14,11 +14,11 @@
 
 mod kind;
 mod mesh;
-pub(crate) mod msgpack;
+pub mod msgpack;
 mod read;
 mod record;
 mod tokens;
 
-pub(crate) use kind::LeftOut;
-pub(crate) use read::StateError;
+pub use kind::LeftOut;
+pub use read::StateError;
 pub(super) use read::{is_consul_state, read};

@@ -13,7 +13,7 @@ pub(crate) type Packed<'a> = rmpv::ValueRef<'a>;
 
 /// Why the input has no value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unreadable {
+pub enum Unreadable {
     #[error("cut short")]
     Truncated,
     #[error("nested deeper than {DEPTH_MAX}")]
@@ -21,7 +21,7 @@ pub(crate) enum Unreadable {
 }
 
 /// Decodes the first value of `rest` and removes its bytes from `rest`.
-pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Result<Packed<'a>, Unreadable> {
+pub fn read<'a>(rest: &mut &'a [u8]) -> Result<Packed<'a>, Unreadable> {
     // The library counts two steps for each level.
     read_value_ref_with_max_depth(rest, 2 * DEPTH_MAX).map_err(|error| match error {
         Error::DepthLimitExceeded => Unreadable::TooDeep,
@@ -30,7 +30,7 @@ pub(crate) fn read<'a>(rest: &mut &'a [u8]) -> Result<Packed<'a>, Unreadable> {
 }
 
 /// Reads the parts of a value. A missing part, or one of another type, is empty, as in Go.
-pub(crate) trait PackedExt {
+pub trait PackedExt {
     /// The value of this key in a map.
     fn field(&self, name: &str) -> &Self;
     /// The bytes of a string or of a binary value.
@@ -86,7 +86,7 @@ fn float(number: f64) -> Value {
 
 /// Encodes a value for tests.
 #[cfg(any(test, feature = "fuzz"))]
-pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
+pub fn encode(value: &Value, out: &mut Vec<u8>) {
     fn pack(value: &Value) -> rmpv::Value {
         match value {
             Value::Null => rmpv::Value::Nil,

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use base::go_json::Fields;
-use discovery::definitions::{RecordFormat, decode_check, decode_service};
+use base::limits::BODY_BYTES_MAX;
+use base::model::{AGENT_CHECK, Backup, Index, KvEntry, Node, SERVER_SERVICE};
+use definitions::{RecordFormat, decode_check, decode_service};
 use serde_json::Value;
 
 use super::kind::{
@@ -13,8 +15,6 @@ use super::kind::{
 use super::msgpack::{self, Packed, PackedExt as _, Unreadable};
 use super::record::{indexes, key, prepared_query, session, template_error};
 use super::{mesh, tokens};
-use crate::limits::BODY_BYTES_MAX;
-use crate::model::{AGENT_CHECK, Backup, Index, KvEntry, Node, SERVER_SERVICE};
 
 /// The fields of a service that are imported. The others are internal to Consul.
 const SERVICE_FIELDS: &[&str] = &[
@@ -50,7 +50,7 @@ const CHECK_FIELDS: &[&str] = &[
 /// Why a state can't be imported, and the position of the error in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("byte {at}: {what}")]
-pub(crate) struct StateError {
+pub struct StateError {
     at: usize,
     what: String,
 }

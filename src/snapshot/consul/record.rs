@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use base::go_format;
 use base::go_json::Fields;
+use base::limits::{LOCK_DELAY_MAX, PREPARED_BYTES_MAX};
+use base::model::{
+    Behavior, Failover, Index, KvEntry, PreparedId, PreparedQuery, PreparedService,
+    PreparedTemplate, Session, SessionId, SessionSpec, Template, TemplateKind,
+};
 use bytes::Bytes;
-use discovery::definitions::failover_to_targets;
+use definitions::failover_to_targets;
 use serde_json::Value;
 use uuid::Uuid;
 
 use super::msgpack::{Packed, PackedExt as _};
-use crate::limits::{LOCK_DELAY_MAX, PREPARED_BYTES_MAX};
-use crate::model::{
-    Behavior, Failover, Index, KvEntry, PreparedId, PreparedQuery, PreparedService,
-    PreparedTemplate, Session, SessionId, SessionSpec, Template, TemplateKind,
-};
 
 /// The indexes at which a record was created and last modified.
 pub(super) fn indexes(value: &Value) -> Result<(Index, Index), String> {

@@ -1,12 +1,12 @@
 //! Converts tokens, policies and roles from Consul's snapshots. They keep their ids and secrets.
 
 use acl::{Entry, Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity, Templated, Token};
+use base::model::{Index, KvEntry};
 use client::Secret;
 use uuid::Uuid;
 
 use super::kind::{INVALID_ACL, Kind, LEGACY_TOKEN};
 use super::msgpack::{Packed, PackedExt as _};
-use crate::model::{Index, KvEntry};
 
 /// The entry of Consul's table of indexes that marks the bootstrap.
 const BOOTSTRAP_INDEX: &[u8] = b"acl-token-bootstrap";

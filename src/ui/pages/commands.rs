@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use axum::http::Method;
-use model::api::{Change, HostChange};
-use model::overview::HostOverview;
-use model::{Goal, Project, Version};
+use fleet_types::api::{Change, HostChange};
+use fleet_types::overview::HostOverview;
+use fleet_types::{Goal, Project, Version};
 use serde::Serialize;
 
 use super::project;
@@ -113,10 +113,8 @@ fn rollback_text(project: &Project, version: &Version) -> String {
 
 pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<Done, ApiError> {
     let service = visit.param("service").to_owned();
-    let no_number = |text: &str| ApiError {
-        status: 400,
-        text: format!("{text:?} is not a whole number from 0."),
-    };
+    let no_number =
+        |text: &str| ApiError::new(400, format!("{text:?} is not a whole number from 0."));
     let change = match (visit.page, field(form, "copies").trim(), visit.param("version")) {
         ("scale", copies, _) => {
             Change::Scale([(service, copies.parse().map_err(|_invalid| no_number(copies))?)].into())

@@ -1,9 +1,10 @@
 //! One container of a project: its state, why it fails, and its log.
 
 use bollard::models::ContainerInspectResponse;
-use model::api::ContainerView;
-use model::overview::{ProjectOverview, Row};
-use model::{Health, Phase, Resources, Trouble, Wanted};
+use fleet_types::api::ContainerView;
+use fleet_types::overview::{ProjectOverview, Row};
+use fleet_types::{Health, Phase, Resources, Trouble, Wanted};
+use jiff::Timestamp;
 use tokio::time::timeout;
 
 use super::logs::{self, ENGINE_MAX};
@@ -121,8 +122,8 @@ fn facts(
     let own = versions.find(|service| service.template == it.instance.spec.template);
     let own = own.or(present.filter(|service| !service.is_changing()));
     let image = own.map_or("of an earlier version", |service| &service.image.name);
-    let started = chrono::DateTime::parse_from_rfc3339(&report.started_at).ok();
-    let started = started.and_then(|at| u64::try_from(at.timestamp()).ok()).map(ago);
+    let started = report.started_at.parse::<Timestamp>().ok();
+    let started = started.and_then(|at| u64::try_from(at.as_second()).ok()).map(ago);
     // Only the names, because a value may be a secret.
     let variables = details.config.iter().flat_map(|config| config.env.iter().flatten());
     let variables = list(variables.filter_map(|variable| Some(variable.split_once('=')?.0)));

@@ -1,10 +1,10 @@
 //! The versions of a project with their differences, and its events.
 
+use fleet_types::api::ProjectView;
+use fleet_types::outcome::Outcome;
+use fleet_types::overview::Difference;
+use fleet_types::{Fate, Version};
 use futures::future::try_join_all;
-use model::api::ProjectView;
-use model::outcome::Outcome;
-use model::overview::Difference;
-use model::{Fate, Version};
 
 use super::overview::event;
 use crate::api::{ApiError, Visit, optional};

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use model::Resources;
-use model::overview::{HostLine, HostOverview};
+use fleet_types::Resources;
+use fleet_types::overview::{HostLine, HostOverview};
 use serde::Deserialize;
 
 use super::container;

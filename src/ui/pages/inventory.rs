@@ -1,9 +1,9 @@
 //! The networks, the volumes and the routes of the ingress.
 
 use base::time::wall_seconds;
-use model::backups::{age, size};
-use model::ingress::{IngressView, RouteView};
-use model::volumes::{Role, VolumeView};
+use fleet_types::backups::{age, size};
+use fleet_types::ingress::{IngressView, RouteView};
+use fleet_types::volumes::{Role, VolumeView};
 use serde::Deserialize;
 
 use super::table::Made;

@@ -60,7 +60,7 @@ pub(super) async fn ask(visit: &Visit<'_>) -> Made {
     let value = entry.bytes();
     let why =
         "This value is no plain text, and a browser would change it. Use \"portolan kv put\".";
-    let text = editable(&value).ok_or_else(|| ApiError { status: 409, text: why.to_owned() })?;
+    let text = editable(&value).ok_or_else(|| ApiError::new(409, why.to_owned()))?;
     let (mut page, form) = form(visit, visit.param("prefix"), &entry, text);
     page.add("", Body::Form(form));
     Ok(page)
@@ -140,7 +140,7 @@ pub(super) async fn delete(visit: &Visit<'_>, sent: &Fields) -> Result<Done, Api
     if answer.trim_ascii() != b"true" {
         let text =
             "Nothing was deleted, because somebody has changed this key meanwhile.".to_owned();
-        return Err(ApiError { status: 409, text });
+        return Err(ApiError::new(409, text));
     }
     Ok(Done::Go(url("keys", &[("prefix", folder_of(name))])))
 }

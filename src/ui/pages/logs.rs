@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bollard::container::LogOutput;
 use bollard::query_parameters::LogsOptions;
+use fleet_types::api::ContainerView;
+use fleet_types::overview::ProjectOverview;
+use fleet_types::saved_logs::{LogQuery, SavedLog};
 use futures::TryStreamExt as _;
 use futures::future::{join, join_all};
-use model::api::ContainerView;
-use model::overview::ProjectOverview;
-use model::saved_logs::{LogQuery, SavedLog};
+use jiff::Timestamp;
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Visit};
@@ -163,8 +164,9 @@ fn saved_lines(visit: &Visit<'_>, log: &SavedLog) -> Vec<LogLine> {
             id = line.at.max(id.saturating_add(1));
             lines.push(LogLine {
                 id,
-                time: chrono::DateTime::from_timestamp_nanos(line.at)
-                    .format(TIME_FORMAT)
+                time: Timestamp::from_nanosecond(line.at.into())
+                    .unwrap_or_default()
+                    .strftime(TIME_FORMAT)
                     .to_string(),
                 source: label.as_str().into(),
                 text: Text::lines(&text, LINE_BYTES_MAX),
@@ -197,15 +199,18 @@ async fn read(
         // A container with a terminal sends several lines in one part.
         for line in String::from_utf8_lossy(part.as_ref()).lines() {
             let (stamp, text) = line.split_once(' ').unwrap_or((line, ""));
-            let time = chrono::DateTime::parse_from_rfc3339(stamp).ok();
+            let time = stamp.parse::<Timestamp>().ok();
             let text = without_colours(if time.is_some() { text } else { line });
             if !visit.finds([text.as_str()]) {
                 continue;
             }
             let before = lines.back().map_or(0, |line: &LogLine| line.id);
             lines.push_back(LogLine {
-                id: time.and_then(|time| time.timestamp_nanos_opt()).unwrap_or(0).max(before + 1),
-                time: time.map(|time| time.format(TIME_FORMAT).to_string()).unwrap_or_default(),
+                id: time
+                    .and_then(|time| time.as_nanosecond().try_into().ok())
+                    .unwrap_or(0)
+                    .max(before + 1),
+                time: time.map(|time| time.strftime(TIME_FORMAT).to_string()).unwrap_or_default(),
                 source: if is_named { it.name.as_str() } else { "" }.into(),
                 text: Text::lines(&text, LINE_BYTES_MAX),
                 is_error: matches!(part, LogOutput::StdErr { .. }),

@@ -1,8 +1,8 @@
 //! What is wrong or under way in a project, and the sentences in which its page shows that.
 
-use model::Setback;
-use model::api::ProjectView;
-use model::overview::ProjectOverview;
+use fleet_types::Setback;
+use fleet_types::api::ProjectView;
+use fleet_types::overview::ProjectOverview;
 
 use super::container;
 use crate::text::count;

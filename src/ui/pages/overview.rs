@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use model::overview::{Finding, FleetOverview};
-use model::{Entry, Summary};
+use fleet_types::overview::{Finding, FleetOverview};
+use fleet_types::{Entry, Summary};
 use serde::de::DeserializeOwned;
 use status::{Cause, DatacenterView, Problem, Report, Source, Subject, Urgency};
 
@@ -191,7 +191,7 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
     }
     if let Some(etcd) = report.and_then(|report| report.etcd.as_ref()) {
         let [used, quota, v2] =
-            [etcd.used_bytes, etcd.quota_bytes, etcd.v2_bytes].map(model::backups::size);
+            [etcd.used_bytes, etcd.quota_bytes, etcd.v2_bytes].map(fleet_types::backups::size);
         let v2 = if etcd.v2_bytes == 0 { String::new() } else { format!("; v2: {v2}") };
         tiles.push((
             "Keys in etcd",
@@ -199,7 +199,7 @@ fn tiles(report: Option<&Report>, fleet: Option<&FleetOverview>) -> Vec<(&'stati
         ));
     }
     if let Some(tree) = report.and_then(|report| report.zookeeper) {
-        let [used, quota] = [tree.used_bytes, tree.quota_bytes].map(model::backups::size);
+        let [used, quota] = [tree.used_bytes, tree.quota_bytes].map(fleet_types::backups::size);
         let nodes = Cell::new(tree.nodes.to_string());
         tiles.push(("Nodes in ZooKeeper", nodes.note(format!("{used} of {quota}"))));
     }

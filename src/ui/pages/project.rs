@@ -1,8 +1,8 @@
 //! The list of projects, and one project with its services and containers.
 
-use model::outcome::DeploymentState;
-use model::overview::{FleetOverview, ProjectLine, ProjectOverview, Tally};
-use model::{Fate, Goal, Resources, Service};
+use fleet_types::outcome::DeploymentState;
+use fleet_types::overview::{FleetOverview, ProjectLine, ProjectOverview, Tally};
+use fleet_types::{Fate, Goal, Resources, Service};
 
 use super::table::Made;
 use super::{container, history, logs, notices};

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use super::{
     account, commands, container, hosts, inventory, key_edit, keys, overview, project, services,
 };
-use crate::api::{ApiError, Denial, Visit};
+use crate::api::{ApiError, Visit};
 use crate::text::{Text, url};
 use crate::view::{Body, Link, Page};
 
@@ -72,7 +72,7 @@ pub(super) fn field<'a>(form: &'a Fields, name: &str) -> &'a str {
 }
 
 /// Says why a page can't be shown, or a form was not carried out.
-pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) -> Page {
+pub(crate) async fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) -> Page {
     let mut page = match visit.page {
         "projects" => Page::section("Projects"),
         "project" | "container" | "scale" | "restart" | "rollback" => {
@@ -90,23 +90,18 @@ pub(crate) fn failure(visit: &Visit<'_>, error: &ApiError, has_sign_in: bool) ->
         "key" | "edit" | "delete" => Page::below("Keys", subject(visit)),
         _ => Page::section("Overview"),
     };
-    let needs_server = error.denial() == Some(Denial::NeedsAdminSocket);
+    let needs_server = error.needs_admin_socket;
     let (headline, text, command) = match error.status {
         403 if needs_server => (
             "This needs the rights of an administrator",
             "Open it with this command on a server:",
             "sudo portolan ui",
         ),
-        403 if visit.page.is_empty()
-            && visit.token.is_some()
-            && error.denial() == Some(Denial::LacksPermission) =>
-        {
-            (
-                "You are signed in",
-                "The overview needs the right to read this agent. Other pages may work with your token.",
-                "",
-            )
-        }
+        403 if visit.page.is_empty() && visit.has_valid_token().await => (
+            "You are signed in",
+            "The overview needs the right to read this agent. Other pages may work with your token.",
+            "",
+        ),
         403 => ("This is not allowed", error.text.as_str(), ""),
         404 => ("Not found", error.text.as_str(), ""),
         400 | 409 | 413 => ("This was refused", error.text.as_str(), ""),

@@ -1,7 +1,7 @@
 //! A deployment has one outcome: for the library, the command, the page and `status`.
 
 use deploy::{AdminSocket, Decider, Finished, Fleet, Sent, Up, UpOptions};
-use model::outcome::Outcome;
+use fleet_types::outcome::Outcome;
 use reqwest::header::{COOKIE, SET_COOKIE};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

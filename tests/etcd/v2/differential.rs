@@ -82,11 +82,7 @@ impl Pair {
         for (name, field) in value.as_object_mut().into_iter().flatten() {
             match name.as_str() {
                 "expiration" => {
-                    *field = json!(
-                        field
-                            .as_str()
-                            .map(|time| chrono::DateTime::parse_from_rfc3339(time).is_ok())
-                    );
+                    *field = json!(field.as_str().map(|time| base::rfc3339::parse(time).is_ok()));
                 }
                 "ttl" => *field = json!(field.as_u64().map(|ttl| ttl.div_ceil(10_000))),
                 "index" | "modifiedIndex" | "createdIndex" if !self.compares_indexes => {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use fleet_types::{Autoscale, ContainerUse, Health, Phase};
 use host::simulated::Engine;
-use model::{Autoscale, ContainerUse, Health, Phase};
 use portolan::lifecycle::Tasks;
 use portolan::time;
 use rand::RngExt as _;

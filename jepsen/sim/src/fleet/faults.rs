@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::Phase;
+use fleet_types::Phase;
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;

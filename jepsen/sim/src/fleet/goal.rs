@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use fleet_types::{Health, Phase};
 use host::Container;
 use host::simulated::{Engine, Program};
-use model::{Health, Phase};
 
 use super::processes::Engines;
 use super::project::{AUTOSCALED, FILES, JOB, Release, VOLUME, copy_name};

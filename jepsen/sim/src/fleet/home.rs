@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
+use fleet_types::api::Change;
+use fleet_types::keys;
 use host::simulated::Engine;
-use model::api::Change;
-use model::keys;
 use portolan::client::{Collection, Raw};
 use portolan::time;
 use rand::RngExt as _;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use controller::{Admin, AdminError};
+use fleet_types::volumes::{Intent, Kind, VolumeChange};
 use host::simulated::{Run, Write};
-use model::volumes::{Intent, Kind, VolumeChange};
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use controller::{Admin, AdminError};
+use fleet_types::api::{Change, HostChange, Manner};
 use host::simulated::Program;
-use model::api::{Change, HostChange, Manner};
 use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;

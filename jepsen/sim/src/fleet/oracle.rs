@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fleet_types::Condition;
 use host::simulated::Run;
-use model::Condition;
 use tokio::time::Instant;
 
 use super::project::{DATABASE, DEPENDENCIES, JOB, MIGRATION, Release, SINGLETON, VOLUME};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use fleet_types::api::Deployment;
+use fleet_types::{Attribute, Autoscale, Condition, Constraint, Cron, Dependency, Restart, Volume};
 use host::simulated::Program;
-use model::api::Deployment;
-use model::{Attribute, Autoscale, Condition, Constraint, Cron, Dependency, Restart, Volume};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 

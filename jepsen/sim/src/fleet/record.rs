@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Assignment, Phase, Progress, Status, Wanted};
+use fleet_types::{Assignment, Phase, Progress, Status, Wanted};
 use parking_lot::Mutex;
 use portolan::client::{Client, Collection, Raw, Record as _};
 use portolan::model::Index;

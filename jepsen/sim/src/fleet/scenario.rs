@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fleet_types::api::Change;
 use host::simulated::Engine;
-use model::api::Change;
 use portolan::lifecycle::Tasks;
 use portolan::time;
 use rand::rngs::StdRng;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use agent::engine_error;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
@@ -15,7 +16,6 @@ use super::daemon::Daemon;
 use super::follow::{COMPARE_INTERVAL, RETRY_PAUSE, ask};
 use super::plan::{Origin, Present, Step, plan};
 use super::stopped::{connect_again, containers_of};
-use crate::agent::engine_error;
 
 /// The pause while the Engine creates or removes a network.
 const BUSY_PAUSE: Duration = Duration::from_millis(30);
@@ -46,7 +46,7 @@ pub(super) struct Networks {
 }
 
 /// Asks the Engine for the networks of our driver.
-pub(in crate::docker) async fn list_networks(engine: &Docker) -> Result<Vec<Network>, Error> {
+pub(crate) async fn list_networks(engine: &Docker) -> Result<Vec<Network>, Error> {
     let filters = HashMap::from([("driver".to_owned(), vec![DRIVER.to_owned()])]);
     engine.list_networks(Some(ListNetworksOptions { filters: Some(filters) })).await
 }

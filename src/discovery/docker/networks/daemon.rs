@@ -6,6 +6,7 @@
 
 use std::time::SystemTime;
 
+use agent::engine_error;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{Network, NetworkCreateRequest, SystemInfo};
@@ -14,8 +15,7 @@ use overlay::{DRIVER, HOST_BINDING, NetworkRecord, Overlay, Problem};
 
 use super::follow::ask;
 use super::gateway::{self, ICC, IPV4, IPV6, Options, options_of};
-use crate::agent::engine_error;
-use crate::docker::process::engine_start;
+use crate::process::engine_start;
 
 const PROBE: &str = "portolan-defaults-probe";
 /// The bridge of the proxy for `x-ingress`.

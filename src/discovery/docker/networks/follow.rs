@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent::engine_error;
 use base::lifecycle::Shutdown;
 use base::telemetry::LastProblem;
 use bollard::Docker;
@@ -11,9 +12,8 @@ use tokio::time::{sleep, timeout};
 
 use super::compare::Networks;
 use super::endpoints::Endpoints;
-use crate::agent::engine_error;
-use crate::docker::follow::ANSWER_MAX;
-use crate::docker::process::engine_runs;
+use crate::follow::ANSWER_MAX;
+use crate::process::engine_runs;
 
 /// How often the Engine is compared, even if nothing has changed.
 pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(10);

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use agent::engine_error;
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{Network, NetworkCreateRequest};
 use overlay::{DOCKERS_GATEWAY, Overlay, Problem};
 
 use super::follow::ask;
-use crate::agent::engine_error;
 
 /// The options of a network's driver.
 pub(super) type Options = BTreeMap<String, String>;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use base::model::ClusterTime;
-use chrono::{DateTime, SecondsFormat};
 use etcd_v2::{Event, Failure, Listing, Node, Path};
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -42,8 +41,7 @@ fn field(out: &mut String, name: &str, value: impl Display) {
 
 /// Formats milliseconds since 1970.
 pub(super) fn timestamp(millis: u64) -> String {
-    let time = i64::try_from(millis).ok().and_then(DateTime::from_timestamp_millis);
-    time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::AutoSi, true)
+    base::rfc3339::format(millis)
 }
 
 pub(super) fn line(status: StatusCode, value: &Value) -> Response {

@@ -1,7 +1,7 @@
 //! Why a server has not carried out a command.
 
 use base::model::Unavailable;
-use model::confinement::Forbidden;
+use fleet_types::confinement::Forbidden;
 use overlay::DirectoryError;
 use planner::commands::Refusal;
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 use base::model::{Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
 use base::time;
 use client::{Batch, Client, Raw, Record as _, Stored};
-use model::api::{
+use fleet_types::api::{
     Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
 };
-use model::confinement::ambiguous_volume;
-use model::ingress::CLAIMS;
-use model::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
-use model::{DataHome, Options, Project, Service, State, Summary, keys};
+use fleet_types::confinement::ambiguous_volume;
+use fleet_types::ingress::CLAIMS;
+use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
+use fleet_types::{DataHome, Options, Project, Service, State, Summary, keys};
 use overlay::Directory;
 use planner::commands::{
     Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
@@ -104,7 +104,10 @@ impl Admin {
         // Only the disks need the samples, so the other problems are reported without them too.
         state.samples = self.usage(|_| false).await.unwrap_or_default().samples;
         let (summary, problems) = views::summary(&state, &records);
-        Ok(Summary { backups: model::backups::notes(&state), ..summary.with_problems(&problems) })
+        Ok(Summary {
+            backups: fleet_types::backups::notes(&state),
+            ..summary.with_problems(&problems)
+        })
     }
 
     /// All projects.

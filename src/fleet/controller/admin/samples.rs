@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::Sample;
-use model::api::UseView;
+use fleet_types::Sample;
+use fleet_types::api::UseView;
 
 use super::error::AdminError;
 use super::handle::Admin;

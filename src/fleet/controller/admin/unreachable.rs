@@ -1,7 +1,7 @@
 //! Finds the published ports and the routes of a project that don't lead to their services (pure).
 
-use model::outcome::{ClosedPort, Unreachable};
-use model::{Project, Standing, State};
+use fleet_types::outcome::{ClosedPort, Unreachable};
+use fleet_types::{Project, Standing, State};
 use overlay::service_id;
 
 use crate::ingress;

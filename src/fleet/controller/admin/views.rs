@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use client::{Raw, Stored};
-use model::api::{ContainerView, FleetView, HostView, ProjectView};
-use model::saved_logs::LogSources;
-use model::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
+use fleet_types::api::{ContainerView, FleetView, HostView, ProjectView};
+use fleet_types::saved_logs::LogSources;
+use fleet_types::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
 use super::unreachable::unreachable;
 use crate::{alerts, ingress};

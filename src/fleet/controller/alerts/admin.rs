@@ -72,11 +72,11 @@ fn view(name: &str, Webhook { form, outbox, .. }: &Webhook) -> WebhookView {
 }
 
 /// A problem for each webhook that fails. `records` are those of the scheduler.
-pub(crate) fn problems(records: &BTreeMap<String, Stored<Raw>>) -> Vec<model::Problem> {
+pub(crate) fn problems(records: &BTreeMap<String, Stored<Raw>>) -> Vec<fleet_types::Problem> {
     let of = |(key, stored): (&String, &Stored<Raw>)| {
         let name = key.strip_prefix(HOOK)?;
         let why = Webhook::decode(&stored.value.0).ok()?.outbox.failure?;
-        Some(model::Problem::Webhook { name: name.to_owned(), why })
+        Some(fleet_types::Problem::Webhook { name: name.to_owned(), why })
     };
     records.iter().filter_map(of).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::Problem;
+use fleet_types::Problem;
 
 use super::records::Kind;
 

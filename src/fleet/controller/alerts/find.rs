@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base::model::{MemberStatus, Node, ServerHealth};
 use client::Datacenter;
-use model::limits::ABSENCE_DELAY;
-use model::{Problem, Standing, State};
+use fleet_types::limits::ABSENCE_DELAY;
+use fleet_types::{Problem, Standing, State};
 
 use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
@@ -72,7 +72,7 @@ impl Search<'_> {
     /// Of two findings for a subject, the first one counts.
     pub(super) fn add(&mut self, subject: Subject, hold: Duration, cause: &Cause<'_>) {
         self.found.entry(subject).or_insert_with(|| Finding {
-            text: one_line(&model::redact::sentence(&cause.to_string()), TEXT_BYTES_MAX),
+            text: one_line(&fleet_types::redact::sentence(&cause.to_string()), TEXT_BYTES_MAX),
             hold,
         });
     }
@@ -121,7 +121,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
         let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };
         search.add(subject, BRIEFLY, &Cause::Problem(Problem::Ingress(problem)));
     }
-    for (name, problem) in model::backups::problems(facts.state, facts.now) {
+    for (name, problem) in fleet_types::backups::problems(facts.state, facts.now) {
         search.add(
             Subject { name, ..Subject::of(Kind::BackupFailed) },
             BRIEFLY,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use reqwest::Url;
 use serde_json::{Value, json};
 
@@ -195,8 +196,6 @@ fn for_alertmanager(datacenter: &str, alert: &Alert, now: u64) -> Value {
 
 /// Writes seconds since 1970 as in RFC 3339.
 fn date(seconds: u64) -> String {
-    let time = i64::try_from(seconds)
-        .ok()
-        .and_then(|seconds| chrono::DateTime::from_timestamp(seconds, 0));
-    time.unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+    let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    time.unwrap_or_default().to_string()
 }

@@ -8,8 +8,8 @@ use base::model::{
     Unavailable,
 };
 use client::Client;
-use model::etcd::EtcdProblem;
-use model::zookeeper::ZooKeeperProblem;
+use fleet_types::etcd::EtcdProblem;
+use fleet_types::zookeeper::ZooKeeperProblem;
 
 use super::cause::Cause;
 use super::find::{BRIEFLY, Search};

@@ -8,8 +8,8 @@ use base::model::MemberStatus;
 use base::telemetry::LastProblem;
 use base::time;
 use client::{Client, Raw, StoreError, Stored, Watcher};
-use model::State;
-use model::limits::RETRY_PAUSE;
+use fleet_types::State;
+use fleet_types::limits::RETRY_PAUSE;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::courier::{Attempt, Couriers, FAREWELL_MAX};

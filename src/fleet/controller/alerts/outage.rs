@@ -4,13 +4,13 @@
 //! during the outage is younger than those that have seen it begin, and so stays silent. The webhooks are
 //! in a file, because a replica answers no read after a restart until it has had a leader.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::atomic_file::AtomicFile;
 use base::lifecycle::Shutdown;
 use base::model::{Member, MemberStatus};
 use base::time;
@@ -208,11 +208,5 @@ fn write(path: &Path, outage: &Outage) -> io::Result<()> {
     if outage.webhooks.is_empty() {
         return fs::remove_file(path);
     }
-    let new = path.with_extension("new");
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(&serde_json::to_vec(outage)?)?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    fs::File::open(path.parent().unwrap_or(path))?.sync_all()
+    AtomicFile::new(path).private().write(serde_json::to_vec(outage)?)
 }

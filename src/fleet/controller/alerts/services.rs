@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::outcome::{DeploymentState, LastDeployment};
-use model::{
+use fleet_types::outcome::{DeploymentState, LastDeployment};
+use fleet_types::{
     Goal, Health, Instance, Phase, Problem, Project, Report, Service, Standing, State, Trouble,
     Wanted,
 };

@@ -12,9 +12,9 @@ use engines::backups::{
 use engines::files::{Arrival, Destination, Remote, Source, delivery_key};
 use engines::images;
 use engines::volumes::{self, PathFacts, PathRequest, Result, on_thread};
-use model::backups::Machine;
-use model::template::{DeliveryKind, Original};
-use model::{Image, Standing, State, keys};
+use fleet_types::backups::Machine;
+use fleet_types::template::{DeliveryKind, Original};
+use fleet_types::{Image, Standing, State, keys};
 use tokio::time::sleep;
 
 use super::handle::{Backups, Records, failure};

@@ -7,9 +7,9 @@ use base::time;
 use client::Raw;
 use engines::backups::{Repository, Restic};
 use engines::volumes::Result;
-use model::State;
-use model::api::Change;
-use model::backups::{
+use fleet_types::State;
+use fleet_types::api::Change;
+use fleet_types::backups::{
     ATTEMPTS, Attempts, BackupCommand, REPOSITORY, SERVICE, SETTINGS, Settings, Target, Task,
     data_host, jobs, services,
 };

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use client::{Raw, Record, StoreError, Stored};
 use engines::Engines;
 use engines::volumes::{Result, VolumeError};
-use model::template::Template;
-use model::{State, keys};
+use fleet_types::template::Template;
+use fleet_types::{State, keys};
 
 use crate::admin::Admin;
 use crate::store;

@@ -8,10 +8,10 @@ use base::time;
 use client::Raw;
 use engines::backups::{Repository, Work};
 use engines::volumes::Result;
+use fleet_types::State;
+use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use model::State;
-use model::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::handle::{Backups, failure};

@@ -1,4 +1,4 @@
-//! The servers' part of backups. [`model::backups`] explains them.
+//! The servers' part of backups. [`fleet_types::backups`] explains them.
 //!
 //! Raft's leader runs all jobs (`lead`), so that only one server creates and writes repositories. A command such as `backup now`
 //! only asks for a job in its record, and waits (`commands`). `services` and `cluster` have the jobs, and `remote` lets a host

@@ -8,8 +8,8 @@ use base::time;
 use client::{Collection, Operation, Raw, Record};
 use engines::backups::{ServiceData, Work};
 use engines::volumes::{PathFacts, PathRequest, Remote, Result};
-use model::backups::{Machine, Recovered, Saved, size};
-use model::{State, keys};
+use fleet_types::backups::{Machine, Recovered, Saved, size};
+use fleet_types::{State, keys};
 use planner::backups::{Loss, Recovery, losses};
 use tokio::time::sleep;
 
@@ -165,7 +165,7 @@ impl Backups {
             changes.add_all(keys::PROJECT, &before.projects, &after.projects);
             changes.add_all(keys::HOME, &before.data_homes, &after.data_homes);
             changes.add_all(keys::VOLUME, &before.volumes, &after.volumes);
-            changes.add(model::volumes::KEY, &after.transfers);
+            changes.add(fleet_types::volumes::KEY, &after.transfers);
             // If the host's list lacked a volume, the planner would treat it as deleted.
             let is_listed =
                 recovery.volumes().iter().all(|volume| before.has_volume(&host.name, volume));

@@ -6,10 +6,10 @@ use std::time::Duration;
 use engines::backups::{Event, Repository, Request, Restic, Work};
 use engines::tunnel::Socket;
 use engines::volumes::{self, BUFFER_BYTES, Result, receive, send};
-use model::State;
-use model::api::{Change, Manner};
-use model::backups::{Machine, Part, Place};
-use model::volumes::{Intent, RENEWAL_INTERVAL, Step, VolumeChange};
+use fleet_types::State;
+use fleet_types::api::{Change, Manner};
+use fleet_types::backups::{Machine, Part, Place};
+use fleet_types::volumes::{Intent, RENEWAL_INTERVAL, Step, VolumeChange};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use engines::backups::{Repository, Restic, ServiceData, Snapshot, Work};
 use engines::volumes::{Remote, Result};
-use model::backups::{
+use fleet_types::backups::{
     Machine, Part, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord, data_host,
     size,
 };
-use model::{State, labels};
+use fleet_types::{State, labels};
 use planner::backups::parts;
 
 use super::handle::{Backups, Records, failure};
@@ -63,7 +63,8 @@ fn is_missing(message: &str) -> bool {
 
 /// Whether its host is gone, and each service that is deployed has a later backup elsewhere.
 fn may_be_deleted(state: &State, place: &Place) -> bool {
-    let mut last = model::backups::services(state).into_iter().filter_map(|service| service.last);
+    let mut last =
+        fleet_types::backups::services(state).into_iter().filter_map(|service| service.last);
     place.owner.is_gone(state) && last.all(|saved| saved.place != *place)
 }
 
@@ -221,7 +222,10 @@ impl Backups {
         if let Some(last) = last.filter(|last| {
             listings.get(&last.place).is_some_and(Result::is_ok) && !has_last(&all, last)
         }) {
-            errors.push(format!("the backup of {} is missing or damaged", model::date(last.time)));
+            errors.push(format!(
+                "the backup of {} is missing or damaged",
+                fleet_types::date(last.time)
+            ));
         }
         (all, errors)
     }

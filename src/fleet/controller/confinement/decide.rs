@@ -6,9 +6,9 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ImageSummary};
 use bollard::query_parameters::ListContainersOptions;
 use engines::images::{Mark, list};
-use model::confinement::{Access, Scope};
-use model::images::Reference;
-use model::labels::{COMPOSE_PROJECT, PROJECT};
+use fleet_types::confinement::{Access, Scope};
+use fleet_types::images::Reference;
+use fleet_types::labels::{COMPOSE_PROJECT, PROJECT};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 

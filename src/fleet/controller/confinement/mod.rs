@@ -1,6 +1,6 @@
 //! Keeps a token for single projects inside of them.
 //!
-//! Such a token has two ways to the hosts. `review` checks its commands, by the rules of [`model::confinement`] and by
+//! Such a token has two ways to the hosts. `review` checks its commands, by the rules of [`fleet_types::confinement`] and by
 //! what the Engines have under the names of its images and volumes. [`Gate`] stands in its streams to the Engines:
 //! `requests` has the list of what it may ask, and `decide` looks at the container, image or volume that it names.
 //!

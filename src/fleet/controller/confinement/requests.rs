@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use fleet_types::confinement::Access::{self, Read, Write};
+use fleet_types::images::Reference;
 use hyper::{Method, Uri};
-use model::confinement::Access::{self, Read, Write};
-use model::images::Reference;
 use reqwest::Url;
 
 /// What has to be checked for a request.

@@ -7,11 +7,11 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ImageInspect};
 use client::{Raw, Record as _, Stored};
 use engines::found;
-use model::api::{Change, Deployment};
-use model::confinement::{Claims, Forbidden, Why, check_image_settings};
-use model::images::Reference;
-use model::template::Template;
-use model::{Image, Project, Service, State, keys, labels};
+use fleet_types::api::{Change, Deployment};
+use fleet_types::confinement::{Claims, Forbidden, Why, check_image_settings};
+use fleet_types::images::Reference;
+use fleet_types::template::Template;
+use fleet_types::{Image, Project, Service, State, keys, labels};
 use planner::commands::{Given, apply};
 use tokio::time::timeout;
 

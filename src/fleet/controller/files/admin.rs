@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use client::Raw;
 use engines::files::Remote;
+use fleet_types::api::Change;
+use fleet_types::{Service, keys};
 use futures::future::try_join_all;
-use model::api::Change;
-use model::{Service, keys};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Raw, Record as _};
 use engines::files::{CopyName, delivery_key};
-use model::template::{DeliveryKind, Original, Template};
-use model::{Project, Standing, State};
+use fleet_types::template::{DeliveryKind, Original, Template};
+use fleet_types::{Project, Standing, State};
 
 /// The number of further servers that keep the files, so that a service can start after the loss of the home host.
 const SPARES: usize = 2;
@@ -106,7 +106,7 @@ pub(super) fn needs<'a>(
         assignments.flat_map(|(host, all)| all.instances.iter().map(move |named| (host, named)))
     };
     let mut ids: BTreeSet<_> = project.kept_blobs.iter().map(String::as_str).collect();
-    ids.extend(project.services.values().flat_map(model::Service::blobs));
+    ids.extend(project.services.values().flat_map(fleet_types::Service::blobs));
     ids.extend(instances().map(|(_, (_, instance))| instance.spec.template.as_str()));
     templates.update(&ids, blob);
 
@@ -193,9 +193,9 @@ impl Needs {
 
 #[cfg(test)]
 mod tests {
-    use model::HostFiles;
-    use model::api::Change;
-    use model::template::Delivery;
+    use fleet_types::HostFiles;
+    use fleet_types::api::Change;
+    use fleet_types::template::Delivery;
     use planner::testing::Fleet;
     use serde_json::json;
 

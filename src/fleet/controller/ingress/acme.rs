@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use base::time::wall_seconds;
 use client::{Client, Operation, StoreError};
+use fleet_types::ingress::{Bundle, Issued, NAME, Name, Pending, Settings, inspect};
+use fleet_types::limits::ERROR_CHARS_MAX;
 use instant_acme::{
     CertificateIdentifier, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order,
     OrderStatus, RetryPolicy,
 };
-use model::ingress::{Bundle, Issued, NAME, Name, Pending, Settings, inspect};
-use model::limits::ERROR_CHARS_MAX;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{Der, PrivatePkcs8KeyDer};
 use tokio::time::timeout;

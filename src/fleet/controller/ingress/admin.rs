@@ -3,10 +3,10 @@
 use base::model::Feature;
 use base::time::wall_seconds;
 use client::StoreError;
+use fleet_types::ingress::{IngressView, NAME, Name, SETTINGS, Settings};
+use fleet_types::limits::NAME_BYTES_MAX;
+use fleet_types::{IngressProblem, Project, State};
 use ipnet::IpNet;
-use model::ingress::{IngressView, NAME, Name, SETTINGS, Settings};
-use model::limits::NAME_BYTES_MAX;
-use model::{IngressProblem, Project, State};
 use serde::{Deserialize, Serialize};
 
 use super::entries::{Site, is_outdated, sites};
@@ -118,7 +118,7 @@ pub(super) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), Ad
     match name.due_at(directory) {
         due_at if due_at > now => Err(AdminError::Refused(format!(
             "another order would come near the authority's limits; try again at {}",
-            model::date(due_at + 60)
+            fleet_types::date(due_at + 60)
         ))),
         _ => Ok(()),
     }
@@ -154,7 +154,7 @@ impl IngressChange {
         let roots = reqwest::Certificate::from_pem_bundle(root.as_bytes()).unwrap_or_default();
         let is_root =
             !roots.is_empty() && root.len() <= ROOT_BYTES_MAX && !root.contains("PRIVATE KEY");
-        let why = if !is_plain(image) || !model::images::is_name(image) {
+        let why = if !is_plain(image) || !fleet_types::images::is_name(image) {
             format!("{image:?} is no name of an image")
         } else if !is_plain(directory) || !is_url {
             format!("the directory must be a URL with https://, not {directory:?}")

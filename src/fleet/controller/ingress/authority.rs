@@ -6,10 +6,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use bytes::Bytes;
+use fleet_types::ingress::{Facts, Settings};
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
-use model::ingress::{Facts, Settings};
+use jiff::Timestamp;
 use reqwest::{Certificate, StatusCode};
 use serde_json::Value;
 
@@ -62,8 +63,8 @@ impl Authority {
         let url = format!("{base}/{}.{}", BASE64.encode(issuer), BASE64.encode(serial));
         let window = &self.get(&url).await?["suggestedWindow"];
         let time = |field: &str| {
-            let time = chrono::DateTime::parse_from_rfc3339(window[field].as_str()?).ok()?;
-            u64::try_from(time.timestamp()).ok()
+            let time = window[field].as_str()?.parse::<Timestamp>().ok()?;
+            u64::try_from(time.as_second()).ok()
         };
         let (start, end) = (time("start")?, time("end")?);
         // Serial numbers are random, and give the same time at each question.

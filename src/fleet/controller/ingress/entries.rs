@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Raw;
-use model::ingress::{Entry, KEY, ROUTES, Route, Settings, Tls, USERS, digest, wildcard_of};
-use model::{State, keys};
+use fleet_types::ingress::{Entry, KEY, ROUTES, Route, Settings, Tls, USERS, digest, wildcard_of};
+use fleet_types::{State, keys};
 
 /// The label of entry hosts.
 const LABEL: &str = "ingress";

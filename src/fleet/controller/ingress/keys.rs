@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use model::ingress::Account;
+use fleet_types::ingress::Account;
 use sha2::{Digest as _, Sha256};
 
 /// Makes the key of an account. Source of the thumbprint: RFC 7638.

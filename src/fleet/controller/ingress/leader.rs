@@ -8,10 +8,10 @@ use std::time::Duration;
 use base::time::{self, wall_seconds};
 use client::{Client, Operation, Raw, StoreError};
 use engines::{Engines, images};
+use fleet_types::ingress::{ACCOUNT, NAME, Name, SETTINGS, Settings, is_crowded};
+use fleet_types::{Image, Standing, State, keys};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use model::ingress::{ACCOUNT, NAME, Name, SETTINGS, Settings, is_crowded};
-use model::{Image, Standing, State, keys};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a service's routes  →  the leader                        →  each entry host
-//! (`model::ingress`)     `entries`: what a host serves        (`host::ingress`)
+//! (`fleet_types::ingress`)     `entries`: what a host serves        (`host::ingress`)
 //!                        `acme`: certificates
 //!                        `probe`: does DNS point here?
 //! ```
@@ -10,7 +10,7 @@
 //! **Challenges need no state.** The answer to HTTP-01 is the token and the thumbprint of the account's
 //! key. An entry host that knows the thumbprint answers each challenge, also while its agent is away.
 //!
-//! Start reading at [`model::ingress`], then `leader`.
+//! Start reading at [`fleet_types::ingress`], then `leader`.
 //!
 //! # Invariants
 //!

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use client::{Raw, Record};
 use engines::proxy::Answer;
-use model::ingress::{
+use fleet_types::ingress::{
     Bundle, DAY, Entry, HOUR, Issued, Name, Pending, Route, Served, Settings, Tls, check_claims,
     inspect, is_crowded,
 };
-use model::{Host, HostSettings, Project, Service, State};
+use fleet_types::{Host, HostSettings, Project, Service, State};
 
 use super::admin::{IngressChange, hurry};
 use super::entries::sites;

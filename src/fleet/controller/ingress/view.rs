@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::ingress::{DAY, IngressView, Name, RouteView, Settings, Tls, is_crowded};
-use model::limits::ERROR_CHARS_MAX;
-use model::outcome::{EntryState, UnservedRoute};
-use model::{IngressProblem, Project, State, date, refused_routes};
+use fleet_types::ingress::{DAY, IngressView, Name, RouteView, Settings, Tls, is_crowded};
+use fleet_types::limits::ERROR_CHARS_MAX;
+use fleet_types::outcome::{EntryState, UnservedRoute};
+use fleet_types::{IngressProblem, Project, State, date, refused_routes};
 
 use super::entries::{Claim, Site, is_outdated, ready, sites};
 

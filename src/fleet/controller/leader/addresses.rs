@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::model::{Index, Unavailable};
 use client::Operation;
-use model::{Goal, Project, keys};
+use fleet_types::{Goal, Project, keys};
 use overlay::{Directory, DirectoryError, PortRecord, WantedService, WantedServices, service_id};
 
 use super::mirror::Mirror;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use base::time;
 use engines::{Engines, images};
+use fleet_types::{Host, Image, Standing, State};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use model::{Host, Image, Standing, State};
 use overlay::Directory;
 use planner::Plan;
 use tokio::task::JoinSet;

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Batch, Collection, Operation, Raw, Record};
-use model::volumes::Update;
-use model::{Assignment, Loss, Service, keys};
+use fleet_types::volumes::Update;
+use fleet_types::{Assignment, Loss, Service, keys};
 use planner::Plan;
 
 use super::mirror::Mirror;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::model::Index;
 use base::time;
 use client::{Change, Client, Raw, Stored, Watcher};
-use model::{Concerns, Standing, State, keys};
+use fleet_types::{Concerns, Standing, State, keys};
 use tokio::time::Instant;
 
 use crate::store;

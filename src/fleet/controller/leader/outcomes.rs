@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::outcome::{
+use fleet_types::outcome::{
     Expectation, Observation, ObservedContainer, Outcome, OutcomeTracker, Unreachable,
 };
-use model::{Assignment, Project, Report, Standing, State};
+use fleet_types::{Assignment, Project, Report, Standing, State};
 use planner::Plan;
 use tokio::time::Instant;
 
@@ -125,8 +125,8 @@ fn after_plan<'a>(
 
 #[cfg(test)]
 mod tests {
-    use model::outcome::{DeploymentState, Obstacle};
-    use model::{Progress, Version};
+    use fleet_types::outcome::{DeploymentState, Obstacle};
+    use fleet_types::{Progress, Version};
 
     use super::*;
 

@@ -11,9 +11,9 @@ use base::telemetry::LastProblem;
 use base::time;
 use client::{Collection, Leadership, Lease, LeaseError, LeaseOptions, Outcome, Raw};
 use engines::Engines;
-use model::api::Action;
-use model::limits::{LEASE_TTL, RETRY_PAUSE};
-use model::{Summary, Usage, keys};
+use fleet_types::api::Action;
+use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE};
+use fleet_types::{Summary, Usage, keys};
 use planner::{Plan, check, find_losses, plan};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -323,13 +323,13 @@ fn log(plan: &Plan) {
         .iter()
         .filter(|decision| !matches!(decision.action, Action::Unplaced | Action::Stuck));
     for decision in news.take(LINES_MAX) {
-        let model::api::Decision { action, name, host, reason } = decision;
+        let fleet_types::api::Decision { action, name, host, reason } = decision;
         tracing::info!(
             project = plan.project,
             ?action,
             name,
             host,
-            reason = model::redact::sentence(reason),
+            reason = fleet_types::redact::sentence(reason),
             "the scheduler decides"
         );
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use base::time;
 use engines::Engines;
 use engines::images::{self, ImageError};
-use model::{Image, Standing, State};
+use fleet_types::{Image, Standing, State};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::time;
-use model::Occasion;
+use fleet_types::Occasion;
 use planner::Plan;
 use planner::usage_history::{Demands, Moment, Occasions};
 use tokio::time::Instant;

@@ -9,19 +9,20 @@ use base::lifecycle::Tasks;
 use base::model::Unavailable;
 use base::time;
 use client::{Raw, Stored};
-use model::ingress::IngressView;
-use model::overview::{Difference, FleetOverview, Focus, HostLine, HostOverview, ProjectOverview};
-use model::volumes::{VolumeView, volumes};
-use model::{SAMPLE_INTERVAL, State, keys};
+use fleet_types::ingress::IngressView;
+use fleet_types::overview::{
+    Difference, FleetOverview, Focus, HostLine, HostOverview, ProjectOverview,
+};
+use fleet_types::volumes::{VolumeView, volumes};
+use fleet_types::{SAMPLE_INTERVAL, State, keys};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::views;
 use crate::admin::{Admin, AdminError};
-use crate::differences;
 use crate::sample_feed::SampleFeed;
-use crate::{admin, ingress, store};
+use crate::{admin, differences, ingress, store};
 
 /// The copy is dropped when nobody has asked for so long.
 const IDLE_MAX: Duration = Duration::from_mins(5);

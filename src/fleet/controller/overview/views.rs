@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use model::api::ContainerView;
-use model::overview::{
+use fleet_types::api::ContainerView;
+use fleet_types::overview::{
     Finding, FleetOverview, Focus, HostLine, HostOverview, Listing, PAGE_ROWS, ProjectLine,
     ProjectOverview, Row, Tally,
 };
-use model::{
+use fleet_types::{
     ContainerUse, Instance, Phase, Problem, Report, Resources, Standing, State, Trouble, Wanted,
 };
 

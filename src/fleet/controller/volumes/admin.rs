@@ -3,8 +3,8 @@
 use base::model::Unavailable;
 use base::time;
 use client::Raw;
-use model::volumes::{Transfer, Transfers, VolumeChange, VolumeView, view};
-use model::{State, keys};
+use fleet_types::volumes::{Transfer, Transfers, VolumeChange, VolumeView, view};
+use fleet_types::{State, keys};
 use planner::transfers::{apply, is_remappable};
 
 use super::write::operations;

@@ -1,4 +1,4 @@
-//! Carries out the transfers of volumes. [`model::volumes`] explains them, and [`planner::transfers`] decides.
+//! Carries out the transfers of volumes. [`fleet_types::volumes`] explains them, and [`planner::transfers`] decides.
 //!
 //! `admin` takes the commands, `lead` has the hosts copy the data, and `write` stores each step.
 

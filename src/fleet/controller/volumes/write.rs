@@ -1,8 +1,8 @@
 //! Writes the records of transfers.
 
 use client::{Collection, Operation, Raw, Record as _, Stored};
-use model::keys;
-use model::volumes::{KEY, Update};
+use fleet_types::keys;
+use fleet_types::volumes::{KEY, Update};
 
 /// The operations of one transaction, which holds only if the records still are as they were read.
 pub(crate) fn operations<'a>(

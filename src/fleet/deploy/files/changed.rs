@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use engines::files::{Arrival, ChangedFile, Destination, Place, Request, Source, folder_name};
-use model::api::{Change, ContainerView, Manner};
-use model::outcome::Outcome;
+use fleet_types::api::{Change, ContainerView, Manner};
+use fleet_types::outcome::Outcome;
 use tokio::time::{sleep, timeout};
 
 use super::work::Files;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use engines::files::{Destination, Place, Request, Search};
-use model::DataHome;
+use fleet_types::DataHome;
 use serde::de::DeserializeOwned;
 
 use super::work::Files;

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use model::api::{ContainerView, Deployment};
-use model::template::DeliveryKind;
+use fleet_types::api::{ContainerView, Deployment};
+use fleet_types::template::DeliveryKind;
+use jiff::Timestamp;
 
 /// Adds these services to [`Deployment::recreate`]. Returns a warning for each one that can't be added.
 pub(crate) fn renew_mounts(
@@ -52,8 +53,7 @@ fn replaced_path(copy: &ContainerView, deployment: &Deployment) -> Option<String
     if copy.report.replaced_path.is_some() || !copy.report.phase.is_alive() {
         return copy.report.replaced_path.clone();
     }
-    let started =
-        SystemTime::from(chrono::DateTime::parse_from_rfc3339(&copy.report.started_at).ok()?);
+    let started = SystemTime::try_from(copy.report.started_at.parse::<Timestamp>().ok()?).ok()?;
     // A time in the future would replace the container at each `up`.
     let soon = UNIX_EPOCH + Duration::from_secs(base::time::wall_seconds() + 1);
     let deliveries = &deployment.services.get(&copy.instance.service)?.template.deliveries;
@@ -69,7 +69,7 @@ fn replaced_path(copy: &ContainerView, deployment: &Deployment) -> Option<String
 
 #[cfg(test)]
 mod tests {
-    use model::api::Definition;
+    use fleet_types::api::Definition;
 
     use super::*;
 
@@ -80,7 +80,7 @@ mod tests {
         {
             let mut copies = [true, is_other_up].map(|is_host_up| ContainerView {
                 is_host_up,
-                instance: model::Instance { service: "web".to_owned(), ..Default::default() },
+                instance: fleet_types::Instance { service: "web".to_owned(), ..Default::default() },
                 ..ContainerView::default()
             });
             copies[0].report.replaced_path = Some("./conf".to_owned());

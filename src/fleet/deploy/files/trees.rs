@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use base::atomic_file::{AtomicFile, Synced};
 use base::environment::context_environment;
 use engines::files::{Arrival, Destination, Offer, Scanner, hash};
 
@@ -96,7 +97,5 @@ fn scan(path: PathBuf) -> std::result::Result<Offer, String> {
 
 fn store(cache: &Path, bytes: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(cache.parent().unwrap_or(cache))?;
-    let new = cache.with_extension(std::process::id().to_string());
-    fs::write(&new, bytes)?;
-    fs::rename(new, cache)
+    AtomicFile::new(cache).with_other_writers().synced(Synced::Nothing).write(bytes)
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use compose::{Build, Project, Service};
 use engines::images::{ImageError, parse_platform};
-use model::Platform;
+use fleet_types::Platform;
 
 use super::job::{any_service, image_name};
 use super::options::BuildOptions;

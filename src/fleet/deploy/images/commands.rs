@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use compose::Project;
 use engines::images::{Arrival, ImageError, Purpose, ServiceError, pull, push, registry_digest};
+use fleet_types::images::{DOCKER_HUB, Reference};
 use futures::{StreamExt, TryStreamExt, stream};
-use model::images::{DOCKER_HUB, Reference};
 
 use super::build::build;
 use super::context::{Context, Worker};

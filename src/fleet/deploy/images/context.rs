@@ -6,10 +6,10 @@ use bollard::Docker;
 use engines::Engines;
 use engines::images::ImageError;
 use engines::tunnel::Socket;
+use fleet_types::api::FleetView;
+use fleet_types::template::Credentials;
+use fleet_types::{Image, Platform};
 use futures::future::BoxFuture;
-use model::api::FleetView;
-use model::template::Credentials;
-use model::{Image, Platform};
 
 use super::credentials::Keychain;
 use super::job::Job;

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use engines::images::{ImageError, printable};
-use model::images::{DOCKER_HUB, Reference};
-use model::template::Credentials;
+use fleet_types::images::{DOCKER_HUB, Reference};
+use fleet_types::template::Credentials;
 use nix::unistd::User;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bollard::models::ImageInspect;
 use compose::{Project, Service};
 use engines::images::{ImageError, ServiceError, parse_platform};
-use model::Platform;
-use model::images::Reference;
+use fleet_types::Platform;
+use fleet_types::images::Reference;
 
 use super::options::PullPolicy;
 use super::policy::parse_policy;

@@ -1,7 +1,7 @@
 //! Decides which bytes the name of an image stands for.
 //!
 //! A tag such as `postgres:15` moves, but all copies of a service must run the same bytes. So the
-//! command line turns each name into an [`Image`](model::Image) once, with [`resolve`], and the project
+//! command line turns each name into an [`Image`](fleet_types::Image) once, with [`resolve`], and the project
 //! stores the result. [`engines::images`] brings these bytes to the other hosts.
 //!
 //! One host does the work for an image: the project's home host if it has the right platform. It

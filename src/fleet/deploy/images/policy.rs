@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use bollard::models::ImageInspect;
 use engines::images::{created_at, is_same, tagged_at};
-use model::Image;
+use fleet_types::Image;
 
 use super::options::PullPolicy;
 

@@ -7,8 +7,8 @@ use bollard::models::ImageInspect;
 use bollard::query_parameters::{ListContainersOptions, RemoveImageOptions};
 use engines::found;
 use engines::images::{COPIES, ImageError, Mark, inspect, remove};
-use model::images::name_hash;
-use model::labels::COMPOSE_PROJECT;
+use fleet_types::images::name_hash;
+use fleet_types::labels::COMPOSE_PROJECT;
 
 use super::context::Context;
 use super::notice::Notice;

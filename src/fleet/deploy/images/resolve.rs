@@ -11,9 +11,9 @@ use engines::images::{
     ImageError, ServiceError, add_name, copy, deliver, hold, inspect, is_same, locate, platform_of,
     pull_pinned, registry_platforms, tag, tagged_at,
 };
+use fleet_types::Image;
+use fleet_types::template::Credentials;
 use futures::{StreamExt, TryStreamExt, stream};
-use model::Image;
-use model::template::Credentials;
 use parking_lot::Mutex;
 
 use super::build::build;

@@ -12,9 +12,9 @@ use bollard::models::ImageInspect;
 use engines::images::{
     ImageError, created_at, inspect, is_same, locate, platform_of, registry_platforms,
 };
+use fleet_types::Image;
+use fleet_types::images::Reference;
 use futures::future::join_all;
-use model::Image;
-use model::images::Reference;
 
 use super::context::{Context, Worker};
 use super::job::{Job, any_service};

@@ -9,11 +9,11 @@ use bollard::Docker;
 use bytes::Bytes;
 use engines::Engines;
 use engines::tunnel::{Socket, engine_client};
+use fleet_types::api::{FleetView, HostView};
+use fleet_types::{Image, Platform};
 use futures::future::BoxFuture;
 use http_body_util::Full;
 use hyper::{Method, Request, Response};
-use model::api::{FleetView, HostView};
-use model::{Image, Platform};
 use serde_json::json;
 
 use super::context::{Context, EngineStreams};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::go_format::{millis, parse_bool, parse_duration_nanos};
-use model::backups::{Keep, Method, Rule};
-use model::{OwnData, Placeholders};
+use fleet_types::backups::{Keep, Method, Rule};
+use fleet_types::{OwnData, Placeholders};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use compose::{Mount, MountType};
 use engines::files::Place;
-use model::template::{Delivery, DeliveryKind, Entry, Original};
+use fleet_types::template::{Delivery, DeliveryKind, Entry, Original};
 
 use super::draft::{Draft, Result, is_global};
 use super::pack::{PackError, pack};

@@ -1,7 +1,7 @@
 //! The key `deploy` and Portolan's extensions: copies, restarts and the choice of hosts.
 
 use compose::{Deploy, Preference};
-use model::{Attribute, Constraint, Placeholders, Restart};
+use fleet_types::{Attribute, Constraint, Placeholders, Restart};
 use serde_json::Value;
 
 use super::draft::{Draft, Result, is_global, object};

@@ -1,7 +1,7 @@
 //! A service during its translation, and what all steps need.
 
-use model::template::Template;
-use model::{OwnData, Service};
+use fleet_types::template::Template;
+use fleet_types::{OwnData, Service};
 use serde_json::{Map, Value};
 
 use super::placement::Ties;

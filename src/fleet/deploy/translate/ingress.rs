@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::io::Read as _;
 
-use model::ingress::{Bundle, Route, Tls, inspect, is_host, is_path};
+use fleet_types::ingress::{Bundle, Route, Tls, inspect, is_host, is_path};
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

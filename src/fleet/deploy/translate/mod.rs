@@ -4,7 +4,7 @@
 //! `resources`, `mounts`, `secrets`, `networks`), and carries the files that travel (`pack`). Its
 //! placement says on which hosts it behaves as it does under Docker Compose (`placement`, `binds`).
 //!
-//! No key is dropped in silence. The structures of the model are taken apart without `..`, so a new
+//! No key is dropped in silence. The structures of the Compose schema are taken apart without `..`, so a new
 //! key doesn't compile until it is carried out, refused or warned about (`unsupported`), and `keys`
 //! describes each one for the manual. Start reading at `project`.
 

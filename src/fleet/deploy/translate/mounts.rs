@@ -4,8 +4,8 @@
 //! options. A mount goes to `Binds` if that can express it, as with Docker Compose.
 
 use compose::{BindOptions, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
-use model::template::NamedVolume;
-use model::{Placeholders, Volume, labels};
+use fleet_types::template::NamedVolume;
+use fleet_types::{Placeholders, Volume, labels};
 
 use super::draft::{Draft, Result, object};
 

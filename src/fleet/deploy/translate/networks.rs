@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use compose::{Ipam, IpamPool, ServiceNetwork};
+use fleet_types::template::Endpoint;
+use fleet_types::{Network, Presence, labels};
 use ipnet::IpNet;
-use model::template::Endpoint;
-use model::{Network, Presence, labels};
 use overlay::NetworkOptions;
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use model::template::{Content, Delivery, Entry};
+use fleet_types::template::{Content, Delivery, Entry};
 
 /// Maximum size of one file or folder that travels, in bytes.
 const BYTES_MAX: usize = 1 << 20;

@@ -1,8 +1,8 @@
 //! The ties between services that no key names: through the Engine's socket and the host's address.
 
 use compose::Service;
-use model::OwnData;
-use model::template::DeliveryKind;
+use fleet_types::OwnData;
+use fleet_types::template::DeliveryKind;
 
 use super::binds::is_engine_socket;
 use super::draft::{Draft, is_global};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Place;
-use model::api::{Definition, Deployment};
-use model::limits::TEMPLATE_BYTES_MAX;
-use model::template::Credentials;
-use model::{Condition, Dependency, Image, Platform};
+use fleet_types::api::{Definition, Deployment};
+use fleet_types::limits::TEMPLATE_BYTES_MAX;
+use fleet_types::template::Credentials;
+use fleet_types::{Condition, Dependency, Image, Platform};
 
 use super::deploy::architecture_in_go;
 use super::draft::Draft;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use compose::{Healthcheck, Hook, Logging, Mapping, Port, Service, Variables};
-use model::labels;
-use model::limits::EXPOSED_PORTS_MAX;
+use fleet_types::labels;
+use fleet_types::limits::EXPOSED_PORTS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::draft::{Draft, Result, object};
@@ -184,7 +184,7 @@ impl Draft<'_> {
             if let Some(address) = address {
                 self.use_host(format!("publishes a port on {address}"));
             }
-            let fixed = model::Port { address, number, protocol: protocol(port) };
+            let fixed = fleet_types::Port { address, number, protocol: protocol(port) };
             if number != 0 && number == last && !self.record.placement.ports.contains(&fixed) {
                 self.record.placement.ports.push(fixed);
             }

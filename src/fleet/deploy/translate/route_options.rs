@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::ingress::{Headers, OptionError, Route, RouteOptions, Tls, Users, parse_range};
+use fleet_types::ingress::{Headers, OptionError, Route, RouteOptions, Tls, Users, parse_range};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 

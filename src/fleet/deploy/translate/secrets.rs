@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use compose::{Config, FileReference, Secret};
-use model::template::{Content, Delivery, DeliveryKind, Entry};
+use fleet_types::template::{Content, Delivery, DeliveryKind, Entry};
 
 use super::draft::{Draft, Result, object};
 use super::pack::{PackError, pack};

@@ -1,7 +1,7 @@
 //! `update_config` and `rollback_config`, and what keeps a copy from running beside its replacement.
 
 use compose::{MountType, UpdateConfig};
-use model::{OnFailure, Policy};
+use fleet_types::{OnFailure, Policy};
 
 use super::draft::{Draft, Result};
 

@@ -2,7 +2,7 @@
 //! container.
 
 use base::time;
-use model::{Autoscale, Cron, Restart, Timetable};
+use fleet_types::{Autoscale, Cron, Restart, Timetable};
 use serde::Deserialize;
 use serde_json::Value;
 

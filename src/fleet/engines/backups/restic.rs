@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::environment::{all_variables, host_name};
-use model::backups::{Keep, Place, Settings, Target};
+use fleet_types::backups::{Keep, Place, Settings, Target};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::net::UnixListener;
@@ -172,10 +173,9 @@ impl Restic {
             let lock: Value = decode(
                 &self.run_once(&["cat", "lock", "--no-lock", "--", id], &self.folder).await?,
             )?;
-            let renewed =
-                chrono::DateTime::parse_from_rfc3339(lock["time"].as_str().unwrap_or_default());
+            let renewed = lock["time"].as_str().unwrap_or_default().parse::<Timestamp>();
             let is_old = renewed.is_ok_and(|time| {
-                time.timestamp().unsigned_abs() + LOCK_SECONDS < base::time::wall_seconds()
+                time.as_second().unsigned_abs() + LOCK_SECONDS < base::time::wall_seconds()
             });
             let program = fs::read_link(format!("/proc/{}/exe", lock["pid"].as_u64().unwrap_or(0)))
                 .unwrap_or_default();

@@ -8,7 +8,8 @@
 //! | a large read-only path as it was deployed | `tree=PROJECT/ID` | `content` |
 //! | a read-only path as it is | `original=PROJECT/KEY` | `content` |
 
-use model::backups::{Part, Place, Saved};
+use fleet_types::backups::{Part, Place, Saved};
+use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -81,8 +82,8 @@ pub struct Snapshot {
 impl Snapshot {
     /// When it was made, in seconds since 1970.
     pub fn time(&self) -> u64 {
-        let time = chrono::DateTime::parse_from_rfc3339(&self.time);
-        time.map_or(0, |time| time.timestamp().max(0).unsigned_abs())
+        let time = self.time.parse::<Timestamp>();
+        time.map_or(0, |time| time.as_second().max(0).unsigned_abs())
     }
 
     /// What it is as the backup of a service.

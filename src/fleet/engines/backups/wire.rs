@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::backups::{Part, Rule};
+use fleet_types::backups::{Part, Rule};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::time;
-use model::limits::{TREE_BYTES_MAX, TREE_NODES_MAX};
+use fleet_types::limits::{TREE_BYTES_MAX, TREE_NODES_MAX};
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use serde::{Deserialize, Serialize};
 

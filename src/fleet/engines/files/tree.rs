@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use model::limits::{TREE_BYTES_MAX, TREE_NODES_MAX};
-use model::template::Delivery;
+use fleet_types::limits::{TREE_BYTES_MAX, TREE_NODES_MAX};
+use fleet_types::template::Delivery;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 

@@ -12,8 +12,8 @@ use bollard::errors::Error as EngineError;
 use bollard::models::{ImageInspect, SystemInfo};
 use bollard::query_parameters::{ImportImageOptions, ListImagesOptions};
 use bytes::Bytes;
+use fleet_types::Image;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use model::Image;
 
 use super::archive::{Filter, needless_files, shared_layers};
 use super::describe::{parse_platform, platform_of};

@@ -1,7 +1,8 @@
 //! Reads platforms and times from what an Engine says of an image.
 
 use bollard::models::ImageInspect;
-use model::Platform;
+use fleet_types::Platform;
+use jiff::Timestamp;
 
 /// Parses `linux/arm64/v8`, `arm64` or the kernel's `linux/aarch64`. The variant is dropped.
 pub fn parse_platform(text: &str) -> Option<Platform> {
@@ -45,7 +46,7 @@ pub fn tagged_at(image: &ImageInspect) -> u64 {
 
 /// Parses a time of RFC 3339 into seconds since 1970.
 fn parse_time(text: &str) -> Option<u64> {
-    u64::try_from(chrono::DateTime::parse_from_rfc3339(text).ok()?.timestamp()).ok()
+    u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok()
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use bollard::errors::Error as EngineError;
-use model::Platform;
-use model::images::BadName;
+use fleet_types::Platform;
+use fleet_types::images::BadName;
 
 /// Why an image could not be found, pulled, built or copied.
 #[derive(Debug, thiserror::Error)]

@@ -7,8 +7,8 @@ use bollard::Docker;
 use bollard::errors::Error as EngineError;
 use bollard::query_parameters::ImportImageOptions;
 use bytes::BytesMut;
+use fleet_types::Image;
 use futures::{TryStreamExt as _, stream};
-use model::Image;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

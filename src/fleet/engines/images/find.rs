@@ -9,8 +9,8 @@ use bollard::Docker;
 use bollard::errors::Error as EngineError;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptions;
-use model::Image;
-use model::images::{Reference, is_digest};
+use fleet_types::Image;
+use fleet_types::images::{Reference, is_digest};
 
 use super::error::ImageError;
 use super::marks::add_name;

@@ -14,8 +14,8 @@ use bollard::Docker;
 use bollard::errors::Error as EngineError;
 use bollard::models::{ImageInspect, ImageSummary};
 use bollard::query_parameters::{ListImagesOptions, RemoveImageOptions};
-use model::Image;
-use model::images::{Reference, name_hash};
+use fleet_types::Image;
+use fleet_types::images::{Reference, name_hash};
 
 use super::error::ImageError;
 use super::find::{inspect, locate, tag};

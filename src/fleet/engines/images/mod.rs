@@ -1,6 +1,6 @@
 //! Finds, pulls and copies images whose bytes are fixed.
 //!
-//! A host that lacks the bytes of an [`Image`](model::Image) pulls them by their digest ([`pull_pinned`]). If no registry
+//! A host that lacks the bytes of an [`Image`](fleet_types::Image) pulls them by their digest ([`pull_pinned`]). If no registry
 //! has them, the leader copies them from another host ([`deliver`]). Portolan never talks to a registry itself, so the
 //! mirrors, proxies and certificates of the Engines apply.
 //!

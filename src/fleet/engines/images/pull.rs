@@ -6,11 +6,11 @@ use bollard::Docker;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error as EngineError;
 use bollard::query_parameters::{CreateImageOptions, PushImageOptions};
+use fleet_types::images::Reference;
+use fleet_types::template::Credentials;
+use fleet_types::{Image, Platform};
 use futures::StreamExt;
 use hyper::header::HeaderValue;
-use model::images::Reference;
-use model::template::Credentials;
-use model::{Image, Platform};
 
 use super::describe::parse_platform;
 use super::error::ImageError;

@@ -125,7 +125,7 @@ pub enum Request {
         request: crate::files::Request,
     },
     /// There is one answer for each saved log that the query selects, and then one with none.
-    SavedLogs(model::saved_logs::LogQuery),
+    SavedLogs(fleet_types::saved_logs::LogQuery),
     /// A request about backups.
     Backups(crate::backups::Request),
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base::time;
 use client::{Client, Record};
-use model::template::{Credentials, Template};
-use model::{Instance, keys};
+use fleet_types::template::{Credentials, Template};
+use fleet_types::{Instance, keys};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
@@ -169,7 +169,7 @@ impl<R: Runtime> Loader<R> {
                     "the store has lost its description; run \"compose up\" again".to_owned()
                 }
                 Err(client::StoreError::Unavailable(_)) => {
-                    sleep(model::limits::RETRY_PAUSE).await;
+                    sleep(fleet_types::limits::RETRY_PAUSE).await;
                     continue;
                 }
                 Err(error) => format!("{error}; upgrade this host"),

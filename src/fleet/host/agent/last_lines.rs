@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{RolloutStatus, Status};
+use fleet_types::{RolloutStatus, Status};
 use tokio::time::timeout;
 
 use crate::runtime::Runtime;

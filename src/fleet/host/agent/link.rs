@@ -12,8 +12,8 @@ use base::time;
 use client::{
     Batch, Client, Lease, LeaseError, LeaseOptions, Raw, Record as _, StoreError, Stored,
 };
-use model::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
-use model::{Assignment, Host, RolloutStatus, Status, keys};
+use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
+use fleet_types::{Assignment, Host, RolloutStatus, Status, keys};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::time;
 use client::Client;
-use model::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wanted};
+use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wanted};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 

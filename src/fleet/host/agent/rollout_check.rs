@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use model::{Instance, Phase, Report, Restart, RolloutCheck, RolloutStatus, Trouble};
+use fleet_types::{Instance, Phase, Report, Restart, RolloutCheck, RolloutStatus, Trouble};
 use tokio::time::Instant;
 
 /// How long a container with neither a health check nor a port runs until it counts as working.
@@ -189,8 +189,9 @@ fn awaits_restart(instance: &Instance, report: &Report) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::{Health, Spec, Wanted};
+
     use super::*;
-    use model::{Health, Spec, Wanted};
 
     fn report(word: &str) -> Option<Report> {
         let running =

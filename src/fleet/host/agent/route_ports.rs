@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::time;
-use model::{Phase, Status};
+use fleet_types::{Phase, Status};
 use tokio::time::Instant;
 
 use super::link::Assignments;
@@ -32,7 +32,7 @@ struct Look {
 pub(super) struct RoutePorts(BTreeMap<String, Look>);
 
 impl RoutePorts {
-    /// Sets [`model::Report::route_ports`], and returns when the next look is due.
+    /// Sets [`fleet_types::Report::route_ports`], and returns when the next look is due.
     pub(super) async fn add(
         &mut self,
         runtime: &impl Runtime,

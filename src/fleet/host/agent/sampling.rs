@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use base::telemetry::LastProblem;
 use base::{codec, time};
 use bytes::Bytes;
-use model::{Measurement, SAMPLE_INTERVAL, Sample};
+use fleet_types::{Measurement, SAMPLE_INTERVAL, Sample};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 
@@ -64,7 +64,7 @@ fn encode(measurement: &Measurement) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use model::{ContainerUse, INTERVALS_MAX, Traffic};
+    use fleet_types::{ContainerUse, INTERVALS_MAX, Traffic};
 
     use super::*;
 
@@ -85,7 +85,7 @@ mod tests {
         let busy =
             ContainerUse { millicpus: 900, memory, network, disk, ..ContainerUse::default() };
         let mut sample = Sample::default();
-        for number in 0..model::limits::CONTAINERS_A_HOST_MAX {
+        for number in 0..fleet_types::limits::CONTAINERS_A_HOST_MAX {
             assert_eq!(sample.interval() == SAMPLE_INTERVAL, number <= 500);
             sample.add("shop", &format!("{number:0>150}"), busy.clone());
         }

@@ -1,6 +1,6 @@
 //! The next thing to do for one container (pure).
 
-use model::{Instance, Phase, Restart, Wanted};
+use fleet_types::{Instance, Phase, Restart, Wanted};
 
 use crate::runtime::Container;
 
@@ -162,8 +162,9 @@ fn remove(container: &Container, with_volumes: bool) -> Step {
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::Report;
+
     use super::*;
-    use model::Report;
 
     /// `ID:INCARNATION:PHASE`, and `:temporary` or `:interrupted`.
     fn container(text: &str) -> Container {
@@ -190,11 +191,13 @@ mod tests {
         (singleton.spec.is_singleton, singleton.spec.restart) = (true, Restart::Always);
         first.rollout.predecessor = Some("old".to_owned());
         let mut unproven = first.clone();
-        unproven.rollout.check = Some(model::RolloutCheck::default());
+        unproven.rollout.check = Some(fleet_types::RolloutCheck::default());
         let mut vacating = order(Wanted::Keep);
         vacating.options.vacates = true;
-        let job =
-            |has_begun| Instance { run: Some(model::JobRun { at: 0, has_begun }), ..run.clone() };
+        let job = |has_begun| Instance {
+            run: Some(fleet_types::JobRun { at: 0, has_begun }),
+            ..run.clone()
+        };
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
             (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),

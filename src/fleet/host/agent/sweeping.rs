@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use base::telemetry::LastProblem;
-use model::images::KeptImages;
-use model::template::Template;
-use model::{Image, keys};
+use fleet_types::images::KeptImages;
+use fleet_types::template::Template;
+use fleet_types::{Image, keys};
 use tokio::sync::watch;
 use tokio::time::sleep;
 

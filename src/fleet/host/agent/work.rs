@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use model::Instance;
-use model::limits::ERROR_CHARS_MAX;
-use model::template::Template;
+use fleet_types::Instance;
+use fleet_types::limits::ERROR_CHARS_MAX;
+use fleet_types::template::Template;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -342,7 +342,7 @@ impl Memory {
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
                 if self.failures == FAILURES_TO_REPORT {
-                    let error = model::redact::cause(&error.to_string());
+                    let error = fleet_types::redact::cause(&error.to_string());
                     tracing::warn!(
                         key.project,
                         key.name,

@@ -9,8 +9,8 @@ use bollard::models::{
 };
 use bollard::query_parameters::CreateContainerOptions;
 use engines::found;
-use model::template::{Endpoint, NamedVolume, Template};
-use model::{Placeholders, labels};
+use fleet_types::template::{Endpoint, NamedVolume, Template};
+use fleet_types::{Placeholders, labels};
 use tokio::time::sleep;
 
 use super::engine::{Engine, Result, ask, failure, is_conflict};

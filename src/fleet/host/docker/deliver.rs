@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::time;
 use bollard::models::MountPoint;
 use engines::files::delivery_key;
-use model::template::{Delivery, DeliveryKind, Template};
+use fleet_types::template::{Delivery, DeliveryKind, Template};
 use tokio::time::sleep;
 
 use super::engine::Result;

@@ -8,7 +8,7 @@ use bollard::errors::Error;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, SystemInfo};
 use bollard::query_parameters::ListContainersOptions;
 use engines::found;
-use model::{Platform, Resources};
+use fleet_types::{Platform, Resources};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 

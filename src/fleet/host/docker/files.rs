@@ -17,7 +17,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown, syml
 use std::path::{Component, Path, PathBuf};
 
 use engines::files::{folder_name, hash};
-use model::template::{Content, Delivery, DeliveryKind, Entry};
+use fleet_types::template::{Content, Delivery, DeliveryKind, Entry};
 
 use super::observe::WritableFile;
 use crate::files::{READ_ONLY, WRITABLE, remove_all};

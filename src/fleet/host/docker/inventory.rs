@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use bollard::models::{ContainerInspectResponse, ContainerSummaryStateEnum as State};
 use bollard::query_parameters::ListVolumesOptions;
+use fleet_types::{Port, labels};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use model::{Port, labels};
 
 use super::engine::{Engine, Result, ask};
 use super::observe;

@@ -12,7 +12,7 @@ use base::netlink::{Connection, Subsystem};
 use base::netns::run_inside;
 use base::sockets::{TcpConnection, accepted_connections, tcp_connections, tcp_listeners};
 use base::time;
-use model::Phase;
+use fleet_types::Phase;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 

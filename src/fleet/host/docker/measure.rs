@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use model::{ContainerUse, Disk, HostUse, Phase, Sample, Traffic};
+use fleet_types::{ContainerUse, Disk, HostUse, Phase, Sample, Traffic};
 use procfs::{Current as _, Meminfo};
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bollard::models::{
     ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum, RestartPolicyNameEnum,
 };
-use model::{Health, Phase, Report, labels};
+use fleet_types::{Health, Phase, Report, labels};
 use serde::{Deserialize, Serialize};
 
 use super::replaced::MountedOriginal;

@@ -8,8 +8,8 @@ use bollard::models::{
     NetworkingConfig,
 };
 use engines::files::hash;
-use model::template::{Content, DeliveryKind, Endpoint, Template};
-use model::{Placeholders, labels};
+use fleet_types::template::{Content, DeliveryKind, Endpoint, Template};
+use fleet_types::{Placeholders, labels};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

@@ -13,10 +13,10 @@ use bollard::query_parameters::{
     StopContainerOptions,
 };
 use engines::{found, images};
+use fleet_types::images::KeptImages;
+use fleet_types::template::{Credentials, Template};
+use fleet_types::{Sample, labels};
 use futures::StreamExt as _;
-use model::images::KeptImages;
-use model::template::{Credentials, Template};
-use model::{Sample, labels};
 use overlay::Overlay;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -187,13 +187,13 @@ impl Docker {
             .or(container.config.as_ref().and_then(|config| config.stop_timeout));
         let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
         let _absence = Box::pin(self.leave(&whole, grace)).await;
-        if observed.report.phase == model::Phase::Running
+        if observed.report.phase == fleet_types::Phase::Running
             && let Ok(stored) = tokio::fs::read(self.folders(observed).hooks()).await
         {
             let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
             // A hook must not keep a container alive that has to stop.
             if let Err(error) = hooks::run(engine, id, "pre_stop", &all, grace).await {
-                let error = model::redact::cause(&error.to_string());
+                let error = fleet_types::redact::cause(&error.to_string());
                 tracing::warn!(container = observed.instance, error, "a hook has failed");
             }
         }

@@ -6,9 +6,9 @@ use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::models::{ContainerCreateBody, ContainerInspectResponse};
 use bollard::query_parameters::LogsOptions;
+use fleet_types::labels;
+use fleet_types::saved_logs::SavedLog;
 use futures::TryStreamExt as _;
-use model::labels;
-use model::saved_logs::SavedLog;
 use tokio::time::timeout;
 
 use super::engine::Engine;

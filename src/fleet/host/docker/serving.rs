@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::sockets::{tcp_clients, tcp_listeners};
 use base::time;
 use bollard::models::ContainerInspectResponse;
-use model::{Health, Phase, labels};
+use fleet_types::{Health, Phase, labels};
 use overlay::{CopyState, LocalCopy, service_id};
 use tokio::time::Instant;
 

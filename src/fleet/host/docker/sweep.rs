@@ -12,7 +12,7 @@ use bollard::models::ImageSummary;
 use bollard::query_parameters::ListContainersOptions;
 use engines::images;
 use engines::images::{COPIES, ImageError, Mark, Purpose, inspect, steps_of};
-use model::images::{KeptImages, name_hash};
+use fleet_types::images::{KeptImages, name_hash};
 use tokio::time::Instant;
 
 type Images = BTreeMap<String, ImageSummary>;
@@ -120,8 +120,9 @@ async fn remove(
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::Image;
+
     use super::*;
-    use model::Image;
 
     const DELAY: Duration = Duration::from_hours(1);
 

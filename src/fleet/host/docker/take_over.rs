@@ -3,8 +3,8 @@
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use engines::found;
+use fleet_types::labels;
 use futures::future::try_join_all;
-use model::labels;
 
 use super::engine::{Result, ask, failure};
 use super::observe;

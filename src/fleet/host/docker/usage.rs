@@ -1,7 +1,7 @@
 //! Measures roughly how much of the host is in use. Each new figure is a write to the store, so the
 //! figure changes only after a large and lasting change.
 
-use model::Resources;
+use fleet_types::Resources;
 use procfs::{Current, CurrentSI, KernelStats, LoadAverage, Meminfo};
 
 /// How many samples in a row must differ from the figure. They are three seconds apart.

@@ -13,9 +13,9 @@ use base::time;
 use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptions;
 use engines::found;
+use fleet_types::{Phase, labels};
 use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use model::{Phase, labels};
 use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
 

@@ -13,8 +13,8 @@ use engines::files::{
     folder_name,
 };
 use engines::volumes::{Result, VolumeError, on_thread, send};
-use model::HostFiles;
-use model::template::Delivery;
+use fleet_types::HostFiles;
+use fleet_types::template::Delivery;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use engines::files::{Arrival, Channel, Hasher, Kind, Node, Page, Reply, Tree};
-use model::limits::TREE_NODES_MAX;
+use fleet_types::limits::TREE_NODES_MAX;
 
 use super::copy::{hash_of_file, set_owner_and_mode};
 use super::store::{Contents, Store, names};

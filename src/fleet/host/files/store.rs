@@ -14,10 +14,11 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use base::atomic_file::AtomicFile;
 use base::time;
 use engines::files::{Node, Page, Tree, is_hash};
 
@@ -176,10 +177,5 @@ fn lines(path: &Path) -> io::Result<BTreeSet<String>> {
 
 /// Replaces a small file in one step, and waits for the disk.
 pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_data()?;
-    fs::rename(new, path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    AtomicFile::new(path).write(text)
 }

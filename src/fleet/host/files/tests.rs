@@ -1,10 +1,9 @@
 //! Transfers between keepers on real folders, through the streams that hosts have.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use engines::Engines;
 use engines::files::{
@@ -13,8 +12,8 @@ use engines::files::{
 };
 use engines::tunnel::Socket;
 use engines::volumes::{self, receive};
+use fleet_types::template::Delivery;
 use futures::future::BoxFuture;
-use model::template::Delivery;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 

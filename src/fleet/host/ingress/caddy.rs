@@ -5,7 +5,7 @@
 //! to a request once its route is found is in `rules`.
 
 use engines::proxy::{PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
-use model::ingress::SEGMENTS_MAX;
+use fleet_types::ingress::SEGMENTS_MAX;
 use serde_json::{Value, json};
 
 use super::folder::NEEDS_RULE;

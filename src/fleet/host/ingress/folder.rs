@@ -18,13 +18,14 @@
 //! The `NAME` of a wildcard has `_` in place of `*`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::{self, DirBuilder};
+use std::io::{self};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use model::ingress::{Bundle, Entry, Route, digest, is_site};
+use base::atomic_file::AtomicFile;
+use fleet_types::ingress::{Bundle, Entry, Route, digest, is_site};
 
 pub(super) const CONFIGURATION: &str = "caddy.json";
 pub(super) const VERSION: &str = "version";
@@ -143,18 +144,13 @@ pub(super) fn add(folder: &Path, files: &Files) -> io::Result<Vec<PathBuf>> {
     let mut ordered = Vec::from_iter(files);
     ordered.sort_by_key(|(name, _)| !needs_rule(name));
     for (name, content) in ordered {
-        let (path, new) = (folder.join(name), folder.join("new"));
+        let path = folder.join(name);
         if fs::read(&path).is_ok_and(|found| found == content.as_bytes()) {
             continue;
         }
         let parent = path.parent().unwrap_or(folder);
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(content.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        File::open(parent)?.sync_all()?;
+        AtomicFile::new(&path).private().through(folder.join("new")).write(content)?;
     }
     let (mut stale, mut folders) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(next) = folders.pop() {
@@ -185,7 +181,7 @@ pub(super) fn remove(folder: &Path, stale: &[PathBuf]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use model::ingress::Tls;
+    use fleet_types::ingress::Tls;
 
     use super::*;
 

@@ -14,9 +14,9 @@ use bollard::Docker;
 use client::{Client, Raw, Record as _, StoreError, Watcher};
 use engines::proxy::running_setup;
 use engines::{found, images};
-use model::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served, USERS, Users};
-use model::keys;
-use model::limits::ERROR_CHARS_MAX;
+use fleet_types::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served, USERS, Users};
+use fleet_types::keys;
+use fleet_types::limits::ERROR_CHARS_MAX;
 use overlay::Overlay;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -267,7 +267,9 @@ impl<'a> Keeper<'a> {
 
     /// Begins to pull an image that is missing. Meanwhile, the leader may copy it from another host.
     async fn find_image(&mut self, docker: &Docker, image: &str) -> Result<(), Problem> {
-        if model::images::is_name(image) && found(docker.inspect_image(image).await)?.is_some() {
+        if fleet_types::images::is_name(image)
+            && found(docker.inspect_image(image).await)?.is_some()
+        {
             self.pulls = JoinSet::new();
             return Ok(());
         }

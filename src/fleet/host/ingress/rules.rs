@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use model::ingress::{Headers, RouteOptions, Users, digest};
+use fleet_types::ingress::{Headers, RouteOptions, Users, digest};
 use serde_json::{Map, Value, json};
 
 use super::caddy::{MARK, MOUNT, PATH, PORT, SITE, TARGET, was_https};

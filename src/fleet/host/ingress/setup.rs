@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use fleet_types::ingress::{Entry, Route, RouteOptions, Tls, Users, digest};
 use ipnet::IpNet;
-use model::ingress::{Entry, Route, RouteOptions, Tls, Users, digest};
 use serde::{Deserialize, Serialize};
 
 use super::folder::file_name;

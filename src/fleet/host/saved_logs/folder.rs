@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use model::saved_logs::{LogQuery, SavedLine, SavedLog};
+use fleet_types::saved_logs::{LogQuery, SavedLine, SavedLog};
 
 use crate::files::{below, names};
 

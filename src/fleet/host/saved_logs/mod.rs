@@ -3,7 +3,7 @@
 //! `tail` collects the last lines just before a removal, `folder` stores them within the limits, and `keeper`
 //! answers queries and deletes what is no longer needed. Start reading at `keeper`.
 //!
-//! Logs are filed under the [`log_id`](model::Project::log_id) of their project, and not under its name. So a host
+//! Logs are filed under the [`log_id`](fleet_types::Project::log_id) of their project, and not under its name. So a host
 //! that has missed a `down` can't show old logs to a later project with that name.
 //!
 //! The files are not synced, because a replacement may wait for the removal. A reader skips damaged lines.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use engines::logs::split_log_time;
-use model::saved_logs::SavedLine;
+use fleet_types::saved_logs::SavedLine;
 
 /// The number of lines that the Engine is asked for.
 pub(crate) const LINES_MAX: usize = 5000;
@@ -28,7 +28,7 @@ impl Tail {
     pub(crate) fn add(&mut self, part: &[u8], is_error: bool) {
         for piece in part.split_inclusive(|byte| *byte == b'\n') {
             let (time, text) = split_log_time(piece);
-            self.at = time.and_then(|time| time.timestamp_nanos_opt()).unwrap_or(self.at);
+            self.at = time.and_then(|time| time.as_nanosecond().try_into().ok()).unwrap_or(self.at);
             let line = &mut self.begun[usize::from(is_error)];
             line.extend_from_slice(text.strip_suffix(b"\n").unwrap_or(text));
             line.truncate(LINE_BYTES_MAX);

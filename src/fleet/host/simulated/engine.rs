@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use model::template::{Credentials, Template};
-use model::{ContainerUse, HostUse, Phase, Platform, Resources, Sample};
+use fleet_types::template::{Credentials, Template};
+use fleet_types::{ContainerUse, HostUse, Phase, Platform, Resources, Sample};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use base::time;
 use engines::volumes::{Inspection, Installation, Request, Result, VolumeError, receive, send};
-use model::volumes::old_name;
+use fleet_types::volumes::old_name;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::DuplexStream;

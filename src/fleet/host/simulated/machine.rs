@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{ContainerUse, Health, HostUse, Phase, Report, Restart};
+use fleet_types::{ContainerUse, Health, HostUse, Phase, Report, Restart};
 use tokio::time::Instant;
 
 use super::program::Program;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::api::Definition;
-use model::template::Template;
-use model::{Image, Restart, Service};
+use fleet_types::api::Definition;
+use fleet_types::template::Template;
+use fleet_types::{Image, Restart, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -14,7 +14,7 @@ use engines::volumes::{
     BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result, Upload,
     Uploaded, UserRange, VolumeError, on_thread, receive, send,
 };
-use model::volumes::incoming_for;
+use fleet_types::volumes::incoming_for;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};

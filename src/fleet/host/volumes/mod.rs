@@ -1,4 +1,4 @@
-//! Packs and unpacks the data of named volumes. [`model::volumes`] explains when, and has the invariants.
+//! Packs and unpacks the data of named volumes. [`fleet_types::volumes`] explains when, and has the invariants.
 //!
 //! The agent does this itself, because the Engine's own archives would need a container, drop most extended
 //! attributes, and not wait for the disk. `keeper` answers the requests of [`engines::volumes`], `archive` has the

@@ -14,8 +14,8 @@ use bollard::models::{ContainerSummaryStateEnum as State, VolumeCreateRequest};
 use bollard::query_parameters::{ListContainersOptions, RemoveVolumeOptions};
 use engines::found;
 use engines::volumes::{Installation, Result, UserRange, VolumeError, on_thread};
-use model::labels;
-use model::volumes::{is_volume_name, old_name};
+use fleet_types::labels;
+use fleet_types::volumes::{is_volume_name, old_name};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::backups::{Machine, Part};
-use model::template::Template;
-use model::{OwnData, Project, State};
+use fleet_types::backups::{Machine, Part};
+use fleet_types::template::Template;
+use fleet_types::{OwnData, Project, State};
 
 use crate::mounts::{folder_of, mounted_paths, needs_home};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::backups::{Machine, Part, Recovered, Saved};
-use model::volumes::Transfer;
-use model::{Goal, OwnData, State, VolumeHost};
+use fleet_types::backups::{Machine, Part, Recovered, Saved};
+use fleet_types::volumes::Transfer;
+use fleet_types::{Goal, OwnData, State, VolumeHost};
 
 use super::losses::{Loss, LostService};
 use crate::commands::{Refusal, refuse};
@@ -253,7 +253,7 @@ impl<'a> Recovery<'a> {
 
 #[cfg(test)]
 mod tests {
-    use model::template::Template;
+    use fleet_types::template::Template;
     use serde_json::json;
 
     use super::*;

@@ -3,9 +3,9 @@
 //! A real `up` does that before it sends its deployment. In a dry run the containers still report these files, and
 //! the planner would say that they can't move.
 
-use model::api::Change;
-use model::template::{Delivery, Template};
-use model::{Instance, Report, State};
+use fleet_types::api::Change;
+use fleet_types::template::{Delivery, Template};
+use fleet_types::{Instance, Report, State};
 use record::{Raw, Record as _};
 
 use crate::mounts::{needs_home, source_of};

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::{Change, Definition, Deployment};
-use model::ingress::{Route, Tls, check_claims, inspect};
-use model::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
-use model::outcome::Expectation;
-use model::{Autoscale, Goal, Health, Phase, Project, Service, State};
+use fleet_types::api::{Change, Definition, Deployment};
+use fleet_types::ingress::{Route, Tls, check_claims, inspect};
+use fleet_types::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
+use fleet_types::outcome::Expectation;
+use fleet_types::{Autoscale, Goal, Health, Phase, Project, Service, State};
 use record::{Raw, Record};
 use sha2::{Digest as _, Sha256};
 

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use model::api::Change;
-use model::template::{Delivery, DeliveryKind, Original, Template};
-use model::{Project, Service};
+use fleet_types::api::Change;
+use fleet_types::template::{Delivery, DeliveryKind, Original, Template};
+use fleet_types::{Project, Service};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
@@ -92,8 +92,8 @@ fn hold_service(
 
 #[cfg(test)]
 mod tests {
-    use model::State;
-    use model::api::{Definition, Deployment};
+    use fleet_types::State;
+    use fleet_types::api::{Definition, Deployment};
 
     use super::*;
     use crate::commands::apply;

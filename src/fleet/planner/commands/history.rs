@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::images::KeptImages;
-use model::{Goal, Image, Project, Service, Version, Volume};
+use fleet_types::images::KeptImages;
+use fleet_types::{Goal, Image, Project, Service, Version, Volume};
 use record::{Raw, Record as _};
 use serde::{Deserialize, Serialize};
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use model::api::Change;
-use model::template::{DeliveryKind, Template};
-use model::{DataHome, Goal, Host, Project, Standing, State};
+use fleet_types::api::Change;
+use fleet_types::template::{DeliveryKind, Template};
+use fleet_types::{DataHome, Goal, Host, Project, Standing, State};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};

@@ -1,7 +1,7 @@
 //! Names the version that a rollback brings back, and all that it takes away (pure).
 
-use model::api::{Action, Decision};
-use model::{Project, Service};
+use fleet_types::api::{Action, Decision};
+use fleet_types::{Project, Service};
 
 /// What a version lacks. The number is that of the version.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ fn losses<'a>(
     });
     let none = Service::default();
     let new = new.unwrap_or(&none);
-    let routes = old.routes.iter().map(model::ingress::Route::url);
+    let routes = old.routes.iter().map(fleet_types::ingress::Route::url);
     let routes = routes.filter(|url| new.routes.iter().all(|route| route.url() != *url));
     all.extend(routes.map(|url| (url, Lack::Route(version, name))));
     let ports = old.placement.ports.iter().filter(|port| !new.placement.ports.contains(port));

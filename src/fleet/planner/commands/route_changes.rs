@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::Project;
-use model::api::{Action, Decision};
-use model::ingress::Route;
+use fleet_types::Project;
+use fleet_types::api::{Action, Decision};
+use fleet_types::ingress::Route;
 
 /// A decision for each route that comes, changes or goes.
 pub fn route_changes(before: Option<&Project>, after: &Project) -> Vec<Decision> {

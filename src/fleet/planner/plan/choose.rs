@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use model::Service;
+use fleet_types::Service;
 
 use super::fit::{Loads, admits, has_room};
 use super::gathering::Gathering;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Condition, Dependency, Goal, Health, Phase, Service, Standing, Wanted};
+use fleet_types::{Condition, Dependency, Goal, Health, Phase, Service, Standing, Wanted};
 
 use super::view::{Placed, PlanningView};
 use crate::reasons::{Awaited, DependencyFailure};

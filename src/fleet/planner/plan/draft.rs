@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use model::api::{Action, Decision};
-use model::{
+use fleet_types::api::{Action, Decision};
+use fleet_types::{
     Assignment, Entry, Instance, Journal, Placement, Progress, Project, Standing, State,
     VolumeHost, Wanted,
 };

@@ -1,7 +1,9 @@
 //! Plans all steps of a change, with hosts that succeed at once.
 
-use model::api::{Action, Decision};
-use model::{Health, Instance, Phase, Report, RolloutStatus, Standing, State, Status, Wanted};
+use fleet_types::api::{Action, Decision};
+use fleet_types::{
+    Health, Instance, Phase, Report, RolloutStatus, Standing, State, Status, Wanted,
+};
 
 use super::draft::Plan;
 use super::planner::{Mode, plan_all};

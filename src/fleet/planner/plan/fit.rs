@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::limits::CONTAINERS_A_HOST_MAX;
-use model::{Port, Resources, Service, Standing, State, Wanted};
+use fleet_types::limits::CONTAINERS_A_HOST_MAX;
+use fleet_types::{Port, Resources, Service, Standing, State, Wanted};
 
 use super::view::PlanningView;
 use crate::reasons::Unfit;

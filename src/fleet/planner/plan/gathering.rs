@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use model::{Goal, Service};
+use fleet_types::{Goal, Service};
 
 use super::fit::{Load, Loads, admits, has_capacity, has_room, suits};
 use super::pins::volumes;
@@ -51,12 +51,13 @@ impl<'a> Gathering<'a> {
         let services = view.project.services.iter().map(|(name, service)| (&**name, service));
         let members: Vec<_> = services.filter(|(_, service)| is_member(view, service)).collect();
         let present = count_by_host(view, &members);
-        let rank = |(host, record): (&'a String, &'a model::Host)| {
+        let rank = |(host, record): (&'a String, &'a fleet_types::Host)| {
             let (host, load) = (host.as_str(), loads.of(host));
             let fits = fits_all(view, &members, host, load.clone());
             let members = present.get(host).copied().unwrap_or(0);
             Rank {
-                is_closed: state.standing(host) != model::Standing::Up || state.is_drained(host),
+                is_closed: state.standing(host) != fleet_types::Standing::Up
+                    || state.is_drained(host),
                 is_short_of_memory: record.used.memory / MEMORY_FULL > record.capacity.memory / 100,
                 is_away: host != home || !fits && members == 0,
                 members: Reverse(members),

@@ -1,7 +1,7 @@
 //! `x-heal`: replaces the containers that stay unhealthy. Times are in seconds.
 
-use model::api::Action;
-use model::{Goal, Healing, Health, History, Instance, Phase, Standing, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Healing, Health, History, Instance, Phase, Standing, Wanted};
 
 use super::dependencies::gate_of_upkeep;
 use super::draft::Draft;

@@ -14,7 +14,7 @@ pub(super) fn note_machines(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> b
         return false;
     }
     let home_id = Some(record.map(|record| record.id.clone()).unwrap_or_default());
-    draft.plan.record = Some(model::Project { home_id, ..project.clone() });
+    draft.plan.record = Some(fleet_types::Project { home_id, ..project.clone() });
     for placed in view.staying.values().flatten() {
         if draft.has_data(&placed.instance.service) {
             draft.store(placed.host, placed.name, placed.instance.clone());

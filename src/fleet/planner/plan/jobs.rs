@@ -3,8 +3,8 @@
 //! A run is a singleton: a host that is cut off stops it before the leader treats it as ended. So the next
 //! run can't overlap it.
 
-use model::api::Action;
-use model::{Bookmark, Cron, Goal, JobRun, Phase, Standing, Timetable, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Bookmark, Cron, Goal, JobRun, Phase, Standing, Timetable, Wanted};
 
 use super::dependencies::Gate;
 use super::draft::Draft;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use model::limits::{ABSENCE_DELAY, LOSS_DELAY};
-use model::{Loss, Standing, State};
+use fleet_types::limits::{ABSENCE_DELAY, LOSS_DELAY};
+use fleet_types::{Loss, Standing, State};
 
 /// The hosts that are lost now, and with `None` those that no longer are.
 pub fn find_losses(state: &State) -> BTreeMap<String, Option<Loss>> {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{Service, Standing, State, VolumeHost};
+use fleet_types::{Service, Standing, State, VolumeHost};
 
 use super::fit::{Load, Loads, admits, has_room, suits};
 use super::gathering::Gathering;

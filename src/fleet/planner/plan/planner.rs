@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{Goal, Project, Standing, State, VolumeHost, Wanted};
+use fleet_types::{Goal, Project, Standing, State, VolumeHost, Wanted};
 
 use super::draft::{Draft, Plan};
 use super::fit::Loads;

@@ -1,6 +1,6 @@
 //! How many copies of a service may change now. `update` explains the terms.
 
-use model::{Goal, OnFailure, RolloutStatus, Service, Standing, Trouble};
+use fleet_types::{Goal, OnFailure, RolloutStatus, Service, Standing, Trouble};
 
 use super::view::{Placed, PlanningView};
 use crate::reasons::Failure;

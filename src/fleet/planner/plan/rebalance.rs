@@ -11,8 +11,8 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
-use model::api::Action;
-use model::{Goal, Move, Resources, Restart, Standing, State, Strain, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Move, Resources, Restart, Standing, State, Strain, Wanted};
 
 use super::draft::Draft;
 use super::removal::{remove, why_not_ready};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::Action;
-use model::{Goal, Standing, Trouble, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Standing, Trouble, Wanted};
 
 use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
@@ -204,7 +204,7 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         return;
     }
     for host in assignments.into_iter().flatten().map(|(host, _)| host) {
-        *draft.assignment(host) = model::Assignment::default();
+        *draft.assignment(host) = fleet_types::Assignment::default();
     }
     let deleted =
         project.volumes.iter().filter(|(_, volume)| project.deletes_volumes && !volume.is_external);

@@ -3,8 +3,8 @@
 //! If both can run side by side, the new container *starts first*: its record names the old one as its predecessor,
 //! and the host keeps that running until the new one works. Otherwise the host stops the old one first.
 
-use model::api::Action;
-use model::{Goal, Instance, Service, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Instance, Service, Wanted};
 
 use super::draft::Draft;
 use super::updater::Updater;

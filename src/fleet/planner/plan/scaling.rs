@@ -1,7 +1,7 @@
 //! Gives services the numbers of copies that their load asks for. The next plan adds or removes them.
 
-use model::api::Action;
-use model::{Demand, Goal};
+use fleet_types::api::Action;
+use fleet_types::{Demand, Goal};
 
 use super::draft::Draft;
 use super::view::PlanningView;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::api::Action;
-use model::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
 
 use super::choose::Chooser;
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};

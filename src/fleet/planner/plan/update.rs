@@ -41,8 +41,8 @@
 //! | `mark_busy` | says that the project will get further by itself, so `up` keeps waiting |
 //! | `block` | says that the service won't get further without help, and why |
 
-use model::api::Action;
-use model::{Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, Standing, Wanted};
+use fleet_types::api::Action;
+use fleet_types::{Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, Standing, Wanted};
 
 use super::draft::Draft;
 use super::progress::fatal_failure;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::api::Action;
-use model::{Goal, OnFailure, Service, Setback, Standing};
+use fleet_types::api::Action;
+use fleet_types::{Goal, OnFailure, Service, Setback, Standing};
 
 use super::draft::Draft;
 use super::progress::{failure_over_limit, fatal_failure};

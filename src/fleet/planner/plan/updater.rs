@@ -1,6 +1,6 @@
 //! What all decisions about the containers of one service share. `update` explains the terms.
 
-use model::{Basis, Goal, Instance, RolloutCheck, Service, Spec, Wanted};
+use fleet_types::{Basis, Goal, Instance, RolloutCheck, Service, Spec, Wanted};
 
 use super::dependencies::Gate;
 use super::draft::Draft;
@@ -56,7 +56,7 @@ impl Updater<'_, '_> {
             route_ports: service
                 .routes
                 .iter()
-                .filter_map(model::ingress::Route::needed_port)
+                .filter_map(fleet_types::ingress::Route::needed_port)
                 .collect(),
         };
         next.basis = Basis {

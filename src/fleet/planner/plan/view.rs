@@ -4,8 +4,8 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use model::limits::SINGLETON_DELAY;
-use model::{
+use fleet_types::limits::SINGLETON_DELAY;
+use fleet_types::{
     Health, Instance, OwnData, Phase, Project, Report, RolloutStatus, Service, Standing, State,
     Wanted,
 };
@@ -83,9 +83,9 @@ impl<'a> Placed<'a> {
 pub(super) struct Target {
     /// The first part of [`Instance::incarnation`].
     pub version: String,
-    /// See [`model::Basis::restart_hash`].
+    /// See [`fleet_types::Basis::restart_hash`].
     pub restart_hash: u64,
-    /// See [`model::Basis::attachment_hash`]. It is also 0 while one of those containers changes.
+    /// See [`fleet_types::Basis::attachment_hash`]. It is also 0 while one of those containers changes.
     pub attachment_hash: u64,
 }
 

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use model::api::{Action, Decision};
-use model::volumes::{Kind, Transfer};
-use model::{Goal, Project, Service, Standing, State, Wanted};
+use fleet_types::api::{Action, Decision};
+use fleet_types::volumes::{Kind, Transfer};
+use fleet_types::{Goal, Project, Service, Standing, State, Wanted};
 
 use super::draft::{Draft, Plan};
 use super::fit::{Loads, admits, has_room};

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use model::volumes::Transfer;
-use model::{Excess, Metric, ScalingReason};
+use fleet_types::volumes::Transfer;
+use fleet_types::{Excess, Metric, ScalingReason};
 
 use super::hindrance::{Awaited, Failure};
 use super::placement::{Imbalance, WhyLeave};
@@ -92,7 +92,7 @@ pub(crate) enum Cause<'a> {
     #[error("it has not started")]
     NotStarted,
     /// This quotes the host's error.
-    #[error("it {mark}{0}", mark = model::redact::NOT_STARTED)]
+    #[error("it {mark}{0}", mark = fleet_types::redact::NOT_STARTED)]
     CantStart(&'a str),
     /// This quotes the reason that an earlier plan has stored with the run.
     #[error("{0}")]

@@ -1,7 +1,7 @@
-//! Why a container or a service doesn't get on. These are the texts of [`model::Progress`].
+//! Why a container or a service doesn't get on. These are the texts of [`fleet_types::Progress`].
 
-use model::volumes::Transfer;
-use model::{Condition, CronError, Trouble};
+use fleet_types::volumes::Transfer;
+use fleet_types::{Condition, CronError, Trouble};
 
 use super::placement::{NoHostFits, PinReason, UnfitHost, WhyHere, WhyLeave};
 

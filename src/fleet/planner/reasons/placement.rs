@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use model::limits::CONTAINERS_A_HOST_MAX;
-use model::{Attribute, Constraint, Platform, Port};
+use fleet_types::limits::CONTAINERS_A_HOST_MAX;
+use fleet_types::{Attribute, Constraint, Platform, Port};
 
 /// Why a host doesn't fit. The text follows the host's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::volumes::{Kind, Step, Transfer};
+use fleet_types::volumes::{Kind, Step, Transfer};
 
 use super::placement::UnfitHost;
 

@@ -1,7 +1,9 @@
 //! No backup is reported for data that has none.
 
-use model::State;
-use model::backups::{Machine, Part, Place, Saved, ServiceRecord, jobs, last_of_volume, notes};
+use fleet_types::State;
+use fleet_types::backups::{
+    Machine, Part, Place, Saved, ServiceRecord, jobs, last_of_volume, notes,
+};
 use serde_json::json;
 
 use crate::testing::Fleet;

@@ -1,7 +1,7 @@
 //! `create`, which starts no container.
 
-use model::Wanted;
-use model::api::Change;
+use fleet_types::Wanted;
+use fleet_types::api::Change;
 use serde_json::json;
 
 use crate::testing::Fleet;

@@ -1,6 +1,6 @@
 //! A dry run says what the real command does.
 
-use model::api::{Action, Change};
+use fleet_types::api::{Action, Change};
 use serde_json::{Value, json};
 
 use crate::commands::assume_brought_home;

@@ -1,6 +1,6 @@
 //! `x-heal`.
 
-use model::Health;
+use fleet_types::Health;
 use serde_json::json;
 
 use crate::testing::Fleet;

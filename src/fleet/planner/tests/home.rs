@@ -1,8 +1,8 @@
 //! A service never starts on empty data in place of lost data.
 
-use model::api::{Change, Relocation};
-use model::volumes::VolumeChange;
-use model::{Host, Project, Summary, Wanted};
+use fleet_types::api::{Change, Relocation};
+use fleet_types::volumes::VolumeChange;
+use fleet_types::{Host, Project, Summary, Wanted};
 use serde_json::{Value, json};
 
 use crate::check::check;

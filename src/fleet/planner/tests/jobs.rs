@@ -1,7 +1,7 @@
 //! `x-cron`.
 
-use model::api::Change;
-use model::{Health, Phase, Summary};
+use fleet_types::api::Change;
+use fleet_types::{Health, Phase, Summary};
 use serde_json::{Value, json};
 
 use crate::testing::Fleet;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::api::{Action, Change};
-use model::{Health, Host, Phase, Wanted};
+use fleet_types::api::{Action, Change};
+use fleet_types::{Health, Host, Phase, Wanted};
 use serde_json::json;
 
 use crate::check::check;
@@ -421,7 +421,7 @@ fn the_checker_refuses_what_must_never_happen() {
     fleet.up(&json!({"db": {"placement": {"volumes": ["data"], "constraints": on("h1")}}}));
     let (good, stored) =
         (plan(&fleet.state, ["p"], 1).remove(0), fleet.state.assignments["p"]["h1"].clone());
-    let rules = |changes: &[(&str, &model::Assignment)]| {
+    let rules = |changes: &[(&str, &fleet_types::Assignment)]| {
         let assignments = changes
             .iter()
             .map(|(host, assignment)| ((*host).to_owned(), (*assignment).clone()))
@@ -435,9 +435,9 @@ fn the_checker_refuses_what_must_never_happen() {
         ["its volume is on another host", "it would be on two hosts"]
     );
     assert_eq!(
-        rules(&[("h1", &model::Assignment::default())]),
+        rules(&[("h1", &fleet_types::Assignment::default())]),
         ["it would be forgotten while its host is not lost"]
     );
-    let deleting = model::Assignment { delete_volumes: ["data".to_owned()].into(), ..stored };
+    let deleting = fleet_types::Assignment { delete_volumes: ["data".to_owned()].into(), ..stored };
     assert_eq!(rules(&[("h1", &deleting)]), ["a volume would be deleted without down -v"]);
 }

@@ -1,6 +1,6 @@
 //! What `status` names, and what it leaves out.
 
-use model::Summary;
+use fleet_types::Summary;
 use serde_json::json;
 
 use crate::testing::Fleet;

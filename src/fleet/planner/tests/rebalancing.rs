@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{ContainerUse, Occasion, RolloutStatus, Sample, Wanted};
+use fleet_types::{ContainerUse, Occasion, RolloutStatus, Sample, Wanted};
 use serde_json::{Value, json};
 
 use crate::testing::Fleet;

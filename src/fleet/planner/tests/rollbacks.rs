@@ -1,7 +1,7 @@
 //! Which version `rollback` chooses, and what it says.
 
-use model::api::Change;
-use model::outcome::{DeploymentState, Obstacle, Outcome};
+use fleet_types::api::Change;
+use fleet_types::outcome::{DeploymentState, Obstacle, Outcome};
 use serde_json::{Value, json};
 
 use crate::commands::rollback_effects;
@@ -63,7 +63,8 @@ fn a_failed_migration_keeps_its_outcome_through_a_rollback() {
     let failure = Outcome::failed([Obstacle::TimedOut]);
     fleet.state.projects.get_mut("p").unwrap().conclude_deployment(failure);
     assert_eq!(roll_back(&mut fleet), ["roll back p: it goes back to version 1"]);
-    let failed: Vec<_> = fleet.project().history.iter().map(model::Version::has_failed).collect();
+    let failed: Vec<_> =
+        fleet.project().history.iter().map(fleet_types::Version::has_failed).collect();
     assert_eq!(failed, [false, true, false]);
 }
 

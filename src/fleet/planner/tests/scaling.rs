@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::api::Change;
-use model::{ContainerUse, Sample, Summary};
+use fleet_types::api::Change;
+use fleet_types::{ContainerUse, Sample, Summary};
 use serde_json::{Value, json};
 
 use crate::commands::{Given, apply};
@@ -130,7 +130,7 @@ fn neither_missing_samples_nor_a_new_leader_nor_a_command_removes_a_copy() {
     loaded.fleet.change(&Change::Rollback(None));
     assert_eq!((loaded.bear(100, 0), loaded.fleet.project().history.len()), (8, 3));
     let scale = |count| Change::Scale([("web".to_owned(), count)].into());
-    let given = Given { first: model::Project::default(), now: 0, blob: &|_| None };
+    let given = Given { first: fleet_types::Project::default(), now: 0, blob: &|_| None };
     let refusal = apply(&loaded.fleet.state, "p", &scale(21), &given).err().unwrap();
     assert!(refusal.to_string().contains("between 2 and 20"));
     loaded.fleet.change(&scale(12));
@@ -143,9 +143,9 @@ fn an_unhealthy_copy_of_a_dependency_holds_no_new_copy_back() {
     services["api"] = json!({"replicas": 3});
     services["web"]["depends_on"] = json!({"api": {"condition": "healthy"}});
     let mut loaded = Loaded::new(3, &services);
-    loaded.fleet.report("p-api-1").health = Some(model::Health::Unhealthy);
+    loaded.fleet.report("p-api-1").health = Some(fleet_types::Health::Unhealthy);
     loaded.bear(3, 4 * TARGET);
-    assert_eq!(loaded.fleet.ordered(model::Wanted::Run).last().unwrap(), "web-3 web-4");
+    assert_eq!(loaded.fleet.ordered(fleet_types::Wanted::Run).last().unwrap(), "web-3 web-4");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Updates, moves and restarts that keep a service available, and the way back.
 
-use model::api::Change;
-use model::{Instance, Project, RolloutStatus, Service, Wanted};
+use fleet_types::api::Change;
+use fleet_types::{Instance, Project, RolloutStatus, Service, Wanted};
 use serde_json::{Value, json};
 
 use crate::testing::{Fleet, shop};
@@ -24,8 +24,9 @@ impl Fleet {
 
     /// Plans until a container has a rollout check, and lets its host give this status.
     fn report_check(&mut self, name: &str, rollout_status: &RolloutStatus) {
-        let has_check =
-            |fleet: &Self| fleet.instance(name).rollout_status(&model::Report::default()).is_some();
+        let has_check = |fleet: &Self| {
+            fleet.instance(name).rollout_status(&fleet_types::Report::default()).is_some()
+        };
         while !has_check(self) {
             assert!(self.step(), "{name} gets no rollout check");
         }
@@ -201,7 +202,7 @@ fn a_failure_pauses_or_is_tolerated_as_the_policy_says() {
 #[test]
 fn nothing_goes_back_to_a_version_that_never_worked() {
     let mut fleet = Fleet::with(&json!({"web": {}}));
-    fleet.report("p-web-1").health = Some(model::Health::Unhealthy);
+    fleet.report("p-web-1").health = Some(fleet_types::Health::Unhealthy);
     fleet.begin(&json!({"web": {"version": 2}}));
     fleet.step();
     assert_eq!((fleet.web().is_changing(), fleet.instance("p-web-1").rollout.check), (false, None));
@@ -331,11 +332,11 @@ fn rollback_passes_over_versions_that_have_failed_or_are_equal() {
 #[test]
 fn scale_leaves_the_last_copy_that_works() {
     let mut fleet = Fleet::with(&plain(1));
-    fleet.report("p-web-1").health = Some(model::Health::Unhealthy);
+    fleet.report("p-web-1").health = Some(fleet_types::Health::Unhealthy);
     fleet.change(&Change::Scale([("web".to_owned(), 1)].into()));
     assert_eq!(fleet.ordered(Wanted::Remove), ["web-3 web-4"]);
     assert!(fleet.progress().held_back.contains("p-web-2"));
-    fleet.report("p-web-1").health = Some(model::Health::Healthy);
+    fleet.report("p-web-1").health = Some(fleet_types::Health::Healthy);
     fleet.settle();
     assert_eq!(fleet.ordered(Wanted::Remove), ["web-3 web-4", "web-2"]);
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use model::api::Change;
-use model::volumes::{Intent, Kind, Step, Update, VolumeChange};
-use model::{Phase, Wanted};
+use fleet_types::api::Change;
+use fleet_types::volumes::{Intent, Kind, Step, Update, VolumeChange};
+use fleet_types::{Phase, Wanted};
 use serde_json::{Value, json};
 
 use crate::testing::{Fleet, on};
@@ -94,7 +94,7 @@ fn a_move_stops_the_users_and_starts_them_only_after_the_switch() {
     assert!(fleet.report("p-db-1").id.is_empty() && fleet.report("p-setup-1").id.is_empty());
     assert_eq!(fleet.progress().waiting["db"], "the move of volume data");
     assert_eq!(
-        model::Summary::of(&fleet.state).problems,
+        fleet_types::Summary::of(&fleet.state).problems,
         ["the users of volume data are stopped for its move"]
     );
     fleet.change(&Change::Restart(["db".to_owned()].into()));
@@ -240,7 +240,7 @@ fn the_users_start_again_although_a_dependency_has_failed_meanwhile() {
         let mut fleet = fleet(
             &json!({"other": {"placement": {"constraints": on("h2")}}, "db": {"placement": {"volumes": ["data"]}, "depends_on": needs}}),
         );
-        fleet.report("p-other-1").health = Some(model::Health::Unhealthy);
+        fleet.report("p-other-1").health = Some(fleet_types::Health::Unhealthy);
         if kind == Kind::Move {
             fleet.copy();
         } else {

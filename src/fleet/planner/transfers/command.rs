@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::volumes::{
+use fleet_types::volumes::{
     Intent, Kind, Step, Transfer, Update, VolumeChange, incoming_for, is_volume_name,
 };
-use model::{Standing, State, VolumeHost};
+use fleet_types::{Standing, State, VolumeHost};
 
 use crate::commands::{Refusal, refuse};
 use crate::plan::{check_host, companions, users};

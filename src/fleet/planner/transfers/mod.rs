@@ -1,4 +1,4 @@
-//! The steps of a move, a restore or a backup of volumes. [`model::volumes`] explains them.
+//! The steps of a move, a restore or a backup of volumes. [`fleet_types::volumes`] explains them.
 //!
 //! `command` begins a transfer, and `steps` takes it further. `plan/volumes.rs` keeps its users stopped meanwhile.
 //! `relocation` finds what has to move when a project gets another home host.

@@ -1,8 +1,8 @@
 //! Finds the volumes whose owners are translated for an Engine with `userns-remap` (pure).
 
-use model::State;
-use model::template::Template;
-use model::volumes::Transfer;
+use fleet_types::State;
+use fleet_types::template::Template;
+use fleet_types::volumes::Transfer;
 use record::{Raw, Record as _};
 
 use crate::users;

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::api::{HomePath, Relocation};
-use model::template::{DeliveryKind, Template};
-use model::volumes::{Intent, Kind, VolumeChange};
-use model::{DataHome, Project, Service, Standing, State};
+use fleet_types::api::{HomePath, Relocation};
+use fleet_types::template::{DeliveryKind, Template};
+use fleet_types::volumes::{Intent, Kind, VolumeChange};
+use fleet_types::{DataHome, Project, Service, Standing, State};
 use record::{Raw, Record as _};
 
 use super::command::apply;

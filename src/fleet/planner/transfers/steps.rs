@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::api::{Action, Decision};
-use model::volumes::{Kind, Step, Transfer, Update};
-use model::{Standing, State};
+use fleet_types::api::{Action, Decision};
+use fleet_types::volumes::{Kind, Step, Transfer, Update};
+use fleet_types::{Standing, State};
 
 use super::command::placed;
 use crate::plan::{check_host, have_stopped, users};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use model::{
+use fleet_types::{
     Autoscale, ByProject, ContainerUse, Demand, Excess, Goal, Health, Phase, Report, ScalingReason,
     Service, Standing, State, Wanted,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{Occasion, Resources, Standing, State, Strain};
+use fleet_types::{Occasion, Resources, Standing, State, Strain};
 
 use super::moment::Moment;
 

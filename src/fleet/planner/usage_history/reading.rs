@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::{Autoscale, ContainerUse, Excess, Metric};
+use fleet_types::{Autoscale, ContainerUse, Excess, Metric};
 
 /// By how many percent the load must exceed the target before copies are added.
 const TOLERANCE_PERCENT: u64 = 10;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::model::{MemberStatus, ServerHealth};
-use model::{Disk, Health, Phase, Sample, State, Version};
+use fleet_types::{Disk, Health, Phase, Sample, State, Version};
 use planner::testing::{Fleet, shop};
 use serde_json::json;
 
@@ -175,7 +175,7 @@ fn a_failed_job_and_a_failed_update_last_until_the_next_success() {
         fleet.state.projects.get_mut("p").unwrap().history.push(version);
         assert_eq!(watch.look(&fleet.state), expected);
     }
-    let failure = model::outcome::Outcome::failed([model::outcome::Obstacle::TimedOut]);
+    let failure = fleet_types::outcome::Outcome::failed([fleet_types::outcome::Obstacle::TimedOut]);
     fleet.state.projects.get_mut("p").unwrap().conclude_deployment(failure);
     assert_eq!(watch.look(&fleet.state), "update_failed 8 2s");
     fleet.state.projects.get_mut("p").unwrap().note_recovery();

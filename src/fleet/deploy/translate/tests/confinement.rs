@@ -1,9 +1,9 @@
 //! Each key of the Compose format with a token for one project. `confinement.txt` has the cases.
 
 use engines::files::Place;
-use model::State;
-use model::api::Deployment;
-use model::confinement::{Claims, ambiguous_volume};
+use fleet_types::State;
+use fleet_types::api::Deployment;
+use fleet_types::confinement::{Claims, ambiguous_volume};
 use serde_json::{Value, from_value, json};
 use sha2::{Digest as _, Sha256};
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use model::template::Template;
+use fleet_types::template::Template;
 use tempfile::TempDir;
 
 use crate::translate::project::{Context, TranslateError, Translated, translate};

@@ -1,7 +1,7 @@
 //! `x-ingress`.
 
-use model::Image;
-use model::ingress::{Bundle, Tls};
+use fleet_types::Image;
+use fleet_types::ingress::{Bundle, Tls};
 
 use super::folder::{Folder, at_home};
 use crate::translate::project::Context;

@@ -1,7 +1,7 @@
 //! The rules that keep the behaviour of one host.
 
 use engines::files::Place;
-use model::{Image, Restart};
+use fleet_types::{Image, Restart};
 
 use super::folder::{Folder, at_home, on_laptop};
 use crate::translate::project::{Context, Translated};
@@ -186,7 +186,7 @@ fn only_a_written_x_placement_takes_a_service_from_its_project() {
 
 #[test]
 fn the_planner_learns_which_guesses_about_storage_may_be_overruled() {
-    use model::OwnData::{Anonymous, Named};
+    use fleet_types::OwnData::{Anonymous, Named};
     let on_h2 = "deploy: {placement: {constraints: [node.hostname == h2]}}";
     let first = "deploy: {update_config: {order: start-first}}";
     for (keys, stays_for, is_exclusive) in [

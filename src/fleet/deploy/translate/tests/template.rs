@@ -1,8 +1,8 @@
 //! What the hosts receive.
 
 use bollard::models::{ContainerCreateBody, EndpointSettings, ExecConfig};
-use model::Restart;
-use model::template::{Content, Template};
+use fleet_types::Restart;
+use fleet_types::template::{Content, Template};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};

@@ -7,7 +7,7 @@ use bollard::Docker;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State, MountPoint};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use engines::volumes::Result;
-use model::labels;
+use fleet_types::labels;
 
 /// A container of this host.
 pub(super) struct Container(ContainerSummary);

@@ -3,10 +3,11 @@
 //! Source: restic's "REST Backend", version 2. The folder has the layout of a local repository.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use base::atomic_file::{AtomicFile, Synced};
 use bytes::Bytes;
 use engines::files::is_hash;
 use engines::volumes::{Result, VolumeError, on_thread};
@@ -144,18 +145,12 @@ fn list(folder: &Path) -> io::Result<Vec<Value>> {
 
 /// A file has its name only when it is on the disk. On a nearly full disk, only data is refused, so that pruning can begin.
 fn store(path: &Path, content: &[u8], is_data: bool) -> io::Result<()> {
-    let (folder, new) =
-        (path.with_file_name(""), path.with_extension(base::time::random().to_string()));
+    let folder = path.with_file_name("");
     DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
     if is_data {
         check_room(File::open(&folder)?, content.len() as u64)?;
     }
-    let mut file = File::create_new(&new)?;
-    let written = file
-        .write_all(content)
-        .and_then(|()| file.sync_data())
-        .and_then(|()| fs::rename(&new, path));
-    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
+    AtomicFile::new(path).with_other_writers().synced(Synced::Content).write(content)?;
     path.ancestors().skip(1).take(3).try_for_each(|folder| File::open(folder)?.sync_all())
 }
 

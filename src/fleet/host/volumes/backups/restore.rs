@@ -12,8 +12,8 @@ use base::time;
 use engines::backups::{Event, ServiceData, folder_of};
 use engines::files::hash;
 use engines::volumes::{Installation, Packed, Result, UserRange, VolumeError, on_thread};
-use model::backups::Part;
-use model::volumes::old_name;
+use fleet_types::backups::Part;
+use fleet_types::volumes::old_name;
 use rustix::fs::{CWD, RenameFlags};
 
 use super::super::archive::{Owners, Reading, pack_for, unpack};

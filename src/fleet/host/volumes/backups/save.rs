@@ -15,8 +15,8 @@ use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
 use engines::backups::{Event, ORIGIN, ServiceData, folder_of, part_tag};
 use engines::volumes::{Result, VolumeError, on_thread};
+use fleet_types::backups::{Method, Part, Rule, Saved};
 use futures::TryStreamExt as _;
-use model::backups::{Method, Part, Rule, Saved};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bollard::query_parameters::{RemoveContainerOptions, StopContainerOptions};
 use engines::backups::{Event, Repository, Request, Restic, ServiceData, Work};
 use engines::volumes::{Result, VolumeError, on_thread, receive, send};
-use model::labels;
+use fleet_types::labels;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, DuplexStream};

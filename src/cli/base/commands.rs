@@ -1,0 +1,165 @@
+//! The table of commands, which several crates fill.
+//!
+//! Each crate has a private enum of its commands, and offers it as a [`Group`] of plain functions. So the code of a
+//! command is compiled in its own crate, and not in the one that joins all groups.
+
+use std::error::Error as _;
+
+use anyhow::Result;
+use clap::error::{ContextKind, ContextValue};
+use clap::{ArgMatches, Subcommand};
+
+use super::answer::plain_error;
+use super::console::{Console, DONE, FAILED};
+use super::flags::{NoPair, Translation, translate, wrong_flag};
+use super::hints::Cause;
+
+const ABOUT: &str = "Stores where every container runs and whether it is healthy, and answers over Consul's \
+    HTTP API and DNS";
+
+/// The enum with the commands of a crate.
+pub trait Run: Subcommand {
+    /// Runs the command, and returns its exit code.
+    fn run(self, console: &mut Console<'_>) -> impl Future<Output = Result<u8>>;
+}
+
+/// The commands of one crate.
+#[derive(Clone, Copy)]
+pub struct Group {
+    add: fn(clap::Command) -> clap::Command,
+    has: fn(&str) -> bool,
+    run: fn(&ArgMatches, &mut Console<'_>) -> Result<u8>,
+}
+
+impl Group {
+    /// The variants of `C`.
+    pub const fn of<C: Run>() -> Self {
+        Self {
+            add: C::augment_subcommands,
+            has: C::has_subcommand,
+            run: |matches, console| block_on(C::from_arg_matches(matches)?, console),
+        }
+    }
+}
+
+/// The groups of a command line.
+#[derive(Clone, Copy)]
+pub struct Commands(pub &'static [Group]);
+
+impl Commands {
+    /// clap's table of these commands. Help texts list them by name.
+    pub fn table(self) -> clap::Command {
+        let root = clap::Command::new("portolan").next_display_order(None);
+        let root = self.0.iter().fold(root, |root, group| (group.add)(root));
+        root.about(ABOUT)
+            .disable_help_flag(true)
+            .disable_help_subcommand(true)
+            .subcommand_required(true)
+            .arg_required_else_help(true)
+    }
+
+    /// The complete table. Its help texts call the program `program`.
+    pub fn root(self, program: &str) -> clap::Command {
+        let mut root = self.table().name(program.to_owned()).bin_name(program.to_owned());
+        root.build();
+        root
+    }
+
+    /// Runs the command that `words` name, with flags in Go's form. Returns its exit code.
+    pub fn run(self, program: &str, words: &[String], console: &mut Console<'_>) -> Result<u8> {
+        let mut root = self.root(program);
+        let ready = match translate(&root, words) {
+            Translation::Ready(ready) => ready,
+            Translation::Help(text) => return console.print(text).map(|()| DONE),
+            Translation::Wrong(text, code) => return console.print_error(text).map(|()| code),
+        };
+        let matches = match root.try_get_matches_from_mut(&ready) {
+            Ok(matches) => matches,
+            Err(error) => {
+                let Translation::Wrong(text, code) =
+                    wrong_flag(find_command(&root, words), &parse_error(&error))
+                else {
+                    return Ok(FAILED);
+                };
+                return console.print_error(text).map(|()| code);
+            }
+        };
+        let name = matches.subcommand_name().unwrap_or_default();
+        let group = self.0.iter().find(|group| (group.has)(name));
+        (group.expect("each command of the table comes from a group").run)(&matches, console)
+    }
+
+    /// How many of the first arguments name the command: 2 for `kv get a`.
+    pub fn command_length(self, words: &[String]) -> usize {
+        let root = self.table();
+        let mut command = &root;
+        for (at, word) in words.iter().enumerate() {
+            match command.find_subcommand(word) {
+                Some(next) => command = next,
+                None => return at,
+            }
+        }
+        words.len()
+    }
+}
+
+/// Runs a command in this thread.
+pub fn block_on(command: impl Run, console: &mut Console<'_>) -> Result<u8> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(Box::pin(command.run(console)))
+}
+
+/// The outcome of a command that Consul doesn't have, with the agent's reason in plain words.
+pub fn plainly(done: Result<u8>, console: &mut Console<'_>) -> Result<u8> {
+    console.because(done.as_ref().err().and_then(Cause::of));
+    done.map_err(plain_error)
+}
+
+/// Returns the exit code of a command. If the command failed, prints its error as one line, unless
+/// the reader of the output has closed the pipe.
+pub fn exit_code(done: Result<u8>, console: &mut Console<'_>) -> u8 {
+    match done {
+        Ok(code) => code,
+        Err(error) => {
+            let pipe = error.downcast_ref::<std::io::Error>();
+            if pipe.is_none_or(|error| error.kind() != std::io::ErrorKind::BrokenPipe) {
+                // If standard error is closed, only the exit code reports the failure.
+                drop(console.because(Cause::of(&error)).print_error(format_args!("{error:#}")));
+            }
+            FAILED
+        }
+    }
+}
+
+/// The error for a value that its flag does not accept, in Go's form.
+fn parse_error(error: &clap::Error) -> String {
+    let text = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => text.clone(),
+        _ => String::new(),
+    };
+    let flag = text(ContextKind::InvalidArg);
+    let flag = flag.split([' ', '=']).next().unwrap_or_default().trim_start_matches('-');
+    let value = text(ContextKind::InvalidValue);
+    // Only errors of this program's own parsers are shown. The errors of clap would not match those
+    // of Consul.
+    let why = error.source().and_then(|why| why.downcast_ref::<NoPair>()).map(ToString::to_string);
+    match flag {
+        "" => error.to_string().trim_end().to_owned(),
+        flag => {
+            let why = why.unwrap_or_else(|| "parse error".to_owned());
+            format!("invalid value {value:?} for flag -{flag}: {why}")
+        }
+    }
+}
+
+/// Finds the command that the first arguments name.
+fn find_command<'a>(root: &'a clap::Command, words: &[String]) -> &'a clap::Command {
+    let mut command = root;
+    for word in words {
+        match command.find_subcommand(word) {
+            Some(next) => command = next,
+            None => break,
+        }
+    }
+    command
+}

@@ -1,0 +1,244 @@
+//! Translates flags from the form of Go programs, which Consul's scripts use, to the form that clap
+//! parses.
+//!
+//! In Go's form a flag starts with one dash or two, its value follows a blank or `=`, and `=false`
+//! disables a switch. If a flag is repeated, the last one counts. The first argument that is not a
+//! flag ends the flags, except in the commands `backup`, `network`, `cluster`, `node` and `volume`, which Consul doesn't have.
+
+use clap::{Arg, ArgAction, Command};
+
+use super::unknown_command::{nearest_flag, unknown};
+
+/// The exit code if the first argument does not name a command.
+const UNKNOWN_COMMAND: u8 = 127;
+
+/// The translated arguments, or what to print instead of running a command.
+#[derive(Debug)]
+pub(super) enum Translation {
+    /// The arguments for clap, starting with the program's name.
+    Ready(Vec<String>),
+    /// The help text that the user asked for.
+    Help(String),
+    /// The error for wrong arguments, and its exit code.
+    Wrong(String, u8),
+}
+
+/// Translates `args`, which do not include the program's name.
+pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
+    let mut command = root;
+    let mut ready = vec![root.get_name().to_owned()];
+    let mut rest = args;
+    while command.has_subcommands() {
+        let Some((word, tail)) = rest.split_first() else {
+            return Translation::Wrong(help_of(command), code_at(command, root));
+        };
+        if is_help(word) {
+            return Translation::Help(help_of(command));
+        }
+        let Some(next) = command.find_subcommand(word) else {
+            return Translation::Wrong(unknown(command, word), code_at(command, root));
+        };
+        ready.push(word.clone());
+        (command, rest) = (next, tail);
+    }
+    let mut flags: Vec<(String, String)> = Vec::new();
+    let mut arguments = Vec::new();
+    while let Some((word, tail)) = rest.split_first() {
+        if word == "--" {
+            rest = tail;
+            break;
+        }
+        if word == "-" || !word.starts_with('-') {
+            if !matches!(
+                args.first().map(String::as_str),
+                Some("backup" | "network" | "cluster" | "etcd" | "node" | "volume" | "zookeeper")
+            ) {
+                break;
+            }
+            arguments.push(word.clone());
+            rest = tail;
+            continue;
+        }
+        if is_help(word) {
+            return Translation::Help(help_of(command));
+        }
+        match parse_flag(command, word, tail) {
+            Ok((name, value, after)) => {
+                let repeats = find(command, &name).is_some_and(takes_many);
+                flags.retain(|flag| repeats || flag.0 != name);
+                flags.push((name, value));
+                rest = after;
+            }
+            Err(message) => {
+                let near = nearest_flag(command, word).unwrap_or_default();
+                return Translation::Wrong(format!("{message}\n{}{near}", help_of(command)), 1);
+            }
+        }
+    }
+    ready.extend(flags.iter().filter_map(|(name, value)| clap_form(command, name, value)));
+    ready.push("--".to_owned());
+    ready.append(&mut arguments);
+    ready.extend(rest.iter().cloned());
+    Translation::Ready(ready)
+}
+
+/// The error for a wrong flag, followed by the help of the command.
+pub(super) fn wrong_flag(command: &Command, message: &str) -> Translation {
+    Translation::Wrong(format!("{message}\n{}", help_of(command)), 1)
+}
+
+/// The help of a command, with flags written with one dash. It starts with the whole description, of
+/// which clap's short help shows only the first paragraph.
+pub fn help_of(command: &Command) -> String {
+    let mut command = command.clone();
+    if let Some(description) = command.get_long_about().cloned() {
+        command = command.about(description);
+    }
+    let help = command.render_help().to_string().replace(" [default: \"\"]", "");
+    // Flags of other programs, such as Docker's, keep their two dashes.
+    let own = command.get_arguments().filter_map(Arg::get_long);
+    own.fold(help, |help, name| help.replace(&format!("--{name}"), &format!("-{name}")))
+}
+
+/// Parses the flag in `word`. Returns its name, its value, and the arguments that follow.
+fn parse_flag<'a>(
+    command: &Command,
+    word: &str,
+    tail: &'a [String],
+) -> Result<(String, String, &'a [String]), String> {
+    let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
+    let (name, inline) = match body.split_once('=') {
+        Some((name, value)) => (name, Some(value.to_owned())),
+        None => (body, None),
+    };
+    let Some(arg) = find(command, name) else {
+        return Err(format!("flag provided but not defined: -{name}"));
+    };
+    if is_switch(arg) {
+        let text = inline.unwrap_or_else(|| "true".to_owned());
+        let switch = match text.as_str() {
+            "1" | "t" | "T" | "true" | "TRUE" | "True" => "true",
+            "0" | "f" | "F" | "false" | "FALSE" | "False" => "false",
+            _ => return Err(format!("invalid boolean value {text:?} for -{name}: parse error")),
+        };
+        return Ok((name.to_owned(), switch.to_owned(), tail));
+    }
+    match (inline, tail.split_first()) {
+        (Some(value), _) => Ok((name.to_owned(), value, tail)),
+        (None, Some((value, after))) => Ok((name.to_owned(), value.clone(), after)),
+        (None, None) => Err(format!("flag needs an argument: -{name}")),
+    }
+}
+
+/// The flag in clap's form. Returns `None` for a disabled switch, because clap has no form for it.
+/// The caller then leaves the flag out.
+fn clap_form(command: &Command, name: &str, value: &str) -> Option<String> {
+    let absent_is_off =
+        find(command, name).is_some_and(|arg| matches!(arg.get_action(), ArgAction::SetTrue));
+    match (absent_is_off, value) {
+        (true, "true") => Some(format!("--{name}")),
+        (true, _) => None,
+        (false, value) => Some(format!("--{name}={value}")),
+    }
+}
+
+/// The flag with this name.
+fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| arg.get_long() == Some(name))
+}
+
+fn takes_many(arg: &Arg) -> bool {
+    matches!(arg.get_action(), ArgAction::Append)
+}
+
+fn is_switch(arg: &Arg) -> bool {
+    let values = arg.get_possible_values();
+    matches!(arg.get_action(), ArgAction::SetTrue)
+        || values.iter().map(clap::builder::PossibleValue::get_name).eq(["true", "false"])
+}
+
+fn is_help(word: &str) -> bool {
+    matches!(word, "-h" | "-help" | "--help" | "--h")
+}
+
+/// The exit code for wrong arguments of `command`.
+fn code_at(command: &Command, root: &Command) -> u8 {
+    if std::ptr::eq(command, root) { UNKNOWN_COMMAND } else { 1 }
+}
+
+/// Metadata that does not have the form `key=value`. The text is Consul's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Missing \"=\" value in argument: {0}")]
+pub struct NoPair(pub String);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn root() -> Command {
+        let put = Command::new("put")
+            .arg(Arg::new("cas").long("cas").action(ArgAction::SetTrue))
+            .arg(Arg::new("flags").long("flags"))
+            .arg(Arg::new("tag").long("tag").action(ArgAction::Append))
+            .arg(
+                Arg::new("shell")
+                    .long("shell")
+                    .action(ArgAction::Set)
+                    .value_parser(clap::value_parser!(bool)),
+            )
+            .arg(Arg::new("args").num_args(0..).action(ArgAction::Append));
+        let one = Command::new("network")
+            .arg(Arg::new("tag").long("tag").action(ArgAction::Append))
+            .arg(Arg::new("name").action(ArgAction::Set));
+        Command::new("p").subcommand(Command::new("kv").subcommand(put)).subcommand(one)
+    }
+
+    fn translated(line: &str) -> Translation {
+        translate(&root(), &line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn flags_are_translated() {
+        let table = [
+            ("kv put -cas -flags=3 a b", "p kv put --cas --flags=3 -- a b"),
+            ("kv put --flags 3 -flags=4 a -cas", "p kv put --flags=4 -- a -cas"),
+            (
+                "kv put -cas=false -shell=f -tag a -tag b -",
+                "p kv put --shell=false --tag=a --tag=b -- -",
+            ),
+            ("kv put -- -x", "p kv put -- -x"),
+            ("network a --tag b -tag=c", "p network --tag=b --tag=c -- a"),
+            ("network a -- -tag", "p network -- a -tag"),
+        ];
+        for (line, expected) in table {
+            match translated(line) {
+                Translation::Ready(ready) => assert_eq!(ready.join(" "), expected),
+                other => panic!("{line}: {other:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn wrong_arguments_are_reported() {
+        let table = [
+            ("", 127, "Usage"),
+            ("bogus", 127, "Usage"),
+            ("kv", 1, "Usage"),
+            ("kv bogus", 1, "Usage"),
+            ("kv put -x", 1, "flag provided but not defined: -x\n"),
+            ("kv put -flags", 1, "flag needs an argument: -flags\n"),
+            ("kv put -cas=2", 1, "invalid boolean value \"2\" for -cas: parse error\n"),
+        ];
+        for (line, code, text) in table {
+            match translated(line) {
+                Translation::Wrong(error, exit) => {
+                    assert!(error.contains(text), "{line}: {error}");
+                    assert_eq!(exit, code, "{line}");
+                }
+                other => panic!("{line}: {other:?}"),
+            }
+        }
+        assert!(matches!(translated("kv put -h"), Translation::Help(_)));
+        assert!(matches!(translated("-help"), Translation::Help(_)));
+    }
+}

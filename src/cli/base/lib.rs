@@ -1,0 +1,29 @@
+//! What all commands share: the table of commands, flags in Go's form, the client of the HTTP API, and the output.
+//!
+//! Start reading in [`commands`], which finds a command, and in [`api`], which sends its requests.
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    reason = "this is no part of the library"
+)]
+
+pub mod amounts;
+pub mod answer;
+pub mod api;
+pub mod child;
+pub mod columns;
+pub mod commands;
+pub mod console;
+mod failover;
+#[cfg(feature = "testing")]
+pub mod fake_agent;
+pub mod flags;
+pub mod hints;
+pub mod input;
+pub mod moment;
+pub mod path;
+pub mod remote;
+pub mod target;
+mod transport;
+pub mod unknown_command;

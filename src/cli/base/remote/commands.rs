@@ -1,0 +1,102 @@
+//! `context`: adds, chooses, lists and removes the clusters that a user works on.
+
+use anyhow::Result;
+use base::environment::context_environment;
+use config::environment;
+
+use super::contexts::{Contexts, DEFAULT, check_address};
+use crate::columns::{row, table};
+use crate::console::{Console, DONE};
+
+/// Names the clusters that commands work on.
+#[derive(Debug, clap::Subcommand)]
+pub enum Context {
+    /// Adds a context, as in `portolan context add prod ssh://admin@server`.
+    ///
+    /// With the addresses of several servers of one cluster, commands use the next when one is gone.
+    Add {
+        #[arg(value_name = "NAME ADDRESS")]
+        args: Vec<String>,
+    },
+    /// Lists the contexts. A star marks the one in use.
+    Ls {
+        #[arg(hide = true)]
+        args: Vec<String>,
+    },
+    /// Removes a context. If it is in use, "default" takes its place.
+    Rm {
+        #[arg(value_name = "NAME")]
+        args: Vec<String>,
+    },
+    /// Makes all further commands use a context. "default" is the agent of this machine.
+    Use {
+        #[arg(value_name = "NAME")]
+        args: Vec<String>,
+    },
+}
+
+impl Context {
+    pub fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let mut contexts = Contexts::load()?;
+        let (args, expected) = match &self {
+            Self::Add { args } => (args, 2),
+            Self::Ls { args } => (args, 0),
+            Self::Rm { args } | Self::Use { args } => (args, 1),
+        };
+        let done = match (&self, args.as_slice()) {
+            (Self::Add { .. }, [name, addresses @ ..]) if !addresses.is_empty() => {
+                let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.+".contains(it);
+                if name.is_empty() || !name.chars().all(is_allowed) {
+                    return console.fail("A name may have letters, digits and - _ . +");
+                }
+                if contexts.address(name).is_ok() {
+                    return console.fail(format_args!("The context {name} exists already"));
+                }
+                addresses.iter().map(String::as_str).try_for_each(check_address)?;
+                contexts.set(name, addresses);
+                format!("Added {name}. \"portolan context use {name}\" makes commands use it.")
+            }
+            (Self::Rm { .. }, [name]) => {
+                if contexts.address(name)?.is_none() {
+                    return console.fail("The context default can't be removed");
+                }
+                contexts.set(name, &[]);
+                let was_current = contexts.current.take_if(|current| current == name).is_some();
+                let now = if was_current { " Commands use the agent of this machine." } else { "" };
+                format!("Removed {name}.{now}")
+            }
+            (Self::Use { .. }, [name]) => {
+                contexts.current = contexts.address(name)?.map(|_| name.clone());
+                warn_of_variables(console, context_environment().context.is_some())?;
+                format!("Commands use {name}.")
+            }
+            (Self::Ls { .. }, []) => return list(&contexts, console),
+            _ => return console.wrong_number_of_arguments(expected, args.len()),
+        };
+        contexts.save()?;
+        console.print(done).map(|()| DONE)
+    }
+}
+
+fn list(contexts: &Contexts, console: &mut Console<'_>) -> Result<u8> {
+    let chosen = contexts.chosen();
+    let mut rows = vec![row(["Name", "Address"])];
+    for name in [DEFAULT].into_iter().chain(contexts.addresses.keys().map(String::as_str)) {
+        let servers = contexts.servers(name)?.join(" ");
+        let address = if name == DEFAULT { "the agent of this machine" } else { servers.as_str() };
+        let mark = if name == chosen { " *" } else { "" };
+        rows.push(row([&format!("{name}{mark}"), address]));
+    }
+    console.print(table(&rows))?;
+    warn_of_variables(console, false).map(|()| DONE)
+}
+
+fn warn_of_variables(console: &mut Console<'_>, has_context: bool) -> Result<()> {
+    let variable = match (context_environment().host, environment().http_addr) {
+        (Some(_), _) => "PORTOLAN_HOST",
+        (_, Some(_)) => "PORTOLAN_HTTP_ADDR or CONSUL_HTTP_ADDR",
+        _ if has_context => "PORTOLAN_CONTEXT",
+        _ => return Ok(()),
+    };
+    console.print_error(format_args!("{variable} is set, and takes precedence."))
+}

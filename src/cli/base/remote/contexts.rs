@@ -1,0 +1,125 @@
+//! The file with a user's contexts, and which of them a command uses.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use base::atomic_file::AtomicFile;
+use base::environment::context_environment;
+use config::decode_text;
+use serde::{Deserialize, Serialize};
+
+use super::ssh::Destination;
+
+/// The context that stands for the agent of this machine.
+pub(super) const DEFAULT: &str = "default";
+
+/// The content of the file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Contexts {
+    /// `None` for [`DEFAULT`].
+    pub(super) current: Option<String>,
+    /// The first address of each context. Earlier releases read only this.
+    pub(super) addresses: BTreeMap<String, String>,
+    /// All addresses of the contexts that have several.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    servers: BTreeMap<String, Vec<String>>,
+    /// What a later version has added.
+    #[serde(flatten)]
+    later: serde_json::Map<String, serde_json::Value>,
+}
+
+fn file() -> Option<PathBuf> {
+    Some(context_environment().config_home?.join("portolan/contexts.json"))
+}
+
+impl Contexts {
+    /// A user whose settings can't be reached has no contexts, as a service that runs with the `HOME` of
+    /// another user.
+    pub(super) fn load() -> Result<Self> {
+        let Some(file) = file().filter(|file| file.exists()) else { return Ok(Self::default()) };
+        let read = || -> Result<Self> {
+            let text = decode_text(std::fs::read(&file)?).map_err(anyhow::Error::msg)?;
+            Ok(serde_json::from_str(&text)?)
+        };
+        read().with_context(|| format!("Error reading {}", file.display()))
+    }
+
+    pub(super) fn save(&self) -> Result<()> {
+        let file = file().context("There is no place for contexts, because HOME is not set")?;
+        let write = || {
+            std::fs::create_dir_all(file.parent().ok_or(ErrorKind::NotFound)?)?;
+            AtomicFile::new(&file).with_other_writers().write(serde_json::to_vec_pretty(self)?)
+        };
+        write().with_context(|| format!("Error writing {}", file.display()))
+    }
+
+    /// The name of the context in use.
+    pub(super) fn chosen(&self) -> String {
+        let named = context_environment().context.or_else(|| self.current.clone());
+        named.unwrap_or_else(|| DEFAULT.to_owned())
+    }
+
+    /// The first address of a context; `None` for [`DEFAULT`].
+    pub(super) fn address(&self, name: &str) -> Result<Option<&String>> {
+        let missing =
+            || anyhow!("There is no context {name:?}; \"portolan context ls\" lists them");
+        (name != DEFAULT).then(|| self.addresses.get(name).ok_or_else(missing)).transpose()
+    }
+
+    /// All addresses of a context; none for [`DEFAULT`].
+    pub(super) fn servers(&self, name: &str) -> Result<Vec<String>> {
+        let first = self.address(name)?;
+        // An earlier release may have given the name to another cluster, and kept the list.
+        let all = self.servers.get(name).filter(|all| all.first() == first);
+        Ok(all.cloned().unwrap_or_else(|| first.into_iter().cloned().collect()))
+    }
+
+    /// Sets the addresses of a context. Without any, the context is removed.
+    pub(super) fn set(&mut self, name: &str, addresses: &[String]) {
+        self.addresses.remove(name);
+        self.servers.remove(name);
+        self.addresses.extend(addresses.first().map(|first| (name.to_owned(), first.clone())));
+        if addresses.len() > 1 {
+            self.servers.insert(name.to_owned(), addresses.to_vec());
+        }
+    }
+}
+
+/// The addresses of the context in use; none for the agent of this machine.
+pub(crate) fn chosen_addresses() -> Result<Vec<String>> {
+    let contexts = Contexts::load()?;
+    contexts.servers(&contexts.chosen())
+}
+
+/// Fails unless a context can have this address.
+pub(super) fn check_address(address: &str) -> Result<()> {
+    match address.split_once("://") {
+        Some(("ssh", destination)) => Destination::parse(destination).map(drop),
+        Some(("unix" | "http" | "https", rest)) if !rest.is_empty() && !rest.contains('@') => {
+            Ok(())
+        }
+        _ => bail!(
+            "The address must be ssh://[USER@]HOST[:PORT], unix:///PATH, or a URL without a password"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_can_read_and_replace_a_context_with_several_servers() {
+        let (mut contexts, both) = (Contexts::default(), ["ssh://a", "ssh://b"].map(str::to_owned));
+        contexts.set("prod", &both);
+        assert_eq!(contexts.servers("prod").unwrap(), both);
+        let mut file = serde_json::to_value(&contexts).unwrap();
+        assert_eq!(file["Addresses"]["prod"], "ssh://a");
+        file["Addresses"]["prod"] = "ssh://other".into();
+        let changed: Contexts = serde_json::from_value(file).unwrap();
+        assert_eq!(changed.servers("prod").unwrap(), ["ssh://other"]);
+    }
+}

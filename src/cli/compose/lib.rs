@@ -1,0 +1,54 @@
+//! `compose`: runs Compose projects on the fleet, with the commands and flags of Docker Compose.
+//!
+//! `commands.rs` has the table of commands. Each command gets an `Invocation`, which loads the project and
+//! opens the `Fleet`, the connection to a server. Through that server, commands also reach the Docker
+//! Engine of every host. The library `deploy` prepares and follows changes; this crate has their flags, and prints.
+
+mod archive;
+mod arguments;
+mod attach;
+mod attach_command;
+mod build;
+mod commands;
+mod config;
+mod containers;
+mod cp;
+mod deployment;
+mod down;
+mod engine_calls;
+mod events;
+mod exec;
+mod history;
+mod home;
+mod home_paths;
+mod image_list;
+mod images;
+mod invocation;
+mod json_progress;
+mod lifecycle;
+mod linked_folder;
+mod log_printer;
+mod log_reader;
+mod logs;
+mod port;
+mod progress;
+mod ps;
+mod pull;
+mod push;
+mod removal;
+mod renewal;
+mod rm;
+mod run;
+mod saved_logs;
+mod signals;
+mod stats;
+mod subnets;
+mod table;
+mod terminal;
+mod top;
+mod up;
+mod version;
+mod volume_list;
+mod wait;
+
+pub use table::{GROUP, run};

@@ -1,0 +1,12 @@
+//! `backup`, and what `node rm` and `cluster create` need for their flag `-restore`. [`fleet_types::backups`] explains backups.
+
+mod client;
+mod commands;
+mod location;
+mod recovery;
+mod restore;
+
+pub use client::ask;
+pub(super) use commands::Backup;
+pub use location::read_target;
+pub use recovery::{agree_to_recovery, recover};

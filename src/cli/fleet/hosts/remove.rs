@@ -1,0 +1,153 @@
+//! `node rm`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use base::limits::FIRST_SERVERS;
+use cli_base::api::Api;
+use cli_base::columns::printable;
+use cli_base::console::{Console, DONE};
+use cli_base::path::ApiPath;
+use cli_base::target::Servers;
+use deploy::Fleet;
+use engines::volumes::Remote;
+use fleet_types::{OwnData, Placement};
+use tokio::time::timeout;
+
+use super::list::{Host, Hosts};
+use crate::backup::{agree_to_recovery, recover};
+
+/// How long a host may take to show that it is up.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// Throws a host out, also one that still runs.
+///
+/// This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rm {
+    #[command(flatten)]
+    target: Servers,
+    /// Also start its services on other hosts, with the data of their last backups. This shows their ages first, and asks.
+    #[arg(long)]
+    restore: bool,
+    /// Do not ask.
+    #[arg(long, alias = "y")]
+    yes: bool,
+    /// The name or the id of the host.
+    #[arg(value_name = "HOST")]
+    args: Vec<String>,
+}
+
+impl Rm {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let [name] = self.args.as_slice() else {
+            return console.wrong_number_of_arguments(1, self.args.len());
+        };
+        let api = &self.target.open()?;
+        if !self.restore {
+            return remove(api, name, false, console).await;
+        }
+        let fleet = Fleet::new(api.clone(), false);
+        let mut hosts = fleet.hosts().await?.hosts.into_iter();
+        let Some((host, _)) =
+            hosts.find(|(own, view)| own.eq_ignore_ascii_case(name) || view.host.id == *name)
+        else {
+            return console.fail(format_args!("No host {name} runs containers. If it is removed already, run \"portolan backup restore -lost\""));
+        };
+        // Its lease would outlast a power cut by some seconds, so the host itself is asked.
+        let disk = Remote::new(Arc::new(fleet), &host);
+        if timeout(ANSWER_MAX, disk.free_bytes()).await.is_ok_and(|answer| answer.is_ok()) {
+            return console.fail(format_args!(
+                "{name} is up, and has newer data than its backups. Move that with \"compose home\" or \"volume move\", or run \
+                 \"node rm\" and then \"backup restore -lost\""
+            ));
+        }
+        agree_to_recovery(api, Some(&host), self.yes, console).await?;
+        remove(api, name, true, console).await?;
+        recover(api, console).await
+    }
+}
+
+/// Removes all hosts that have an identity and are not this one.
+pub async fn remove_all_but(api: &Api, id: &str) -> Result<()> {
+    for host in Hosts::read(api)
+        .await?
+        .nodes
+        .iter()
+        .filter(|host| host.id != id && host.identity != "removed")
+    {
+        anyhow::ensure!(
+            host.status != "alive",
+            "{} is alive, so not all hosts are gone; use \"node rm -restore\"",
+            host.shown()
+        );
+        api.delete(ApiPath::named("internal/node/", &host.id), &[]).await?;
+    }
+    Ok(())
+}
+
+async fn remove(api: &Api, name: &str, restores: bool, console: &mut Console<'_>) -> Result<u8> {
+    let projects = Fleet::new(api.clone(), false).projects().await.unwrap_or_default();
+    let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
+    let host: Host = answer.context("Error removing the host")?.json()?;
+    console.print(format_args!(
+        "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
+        host.shown()
+    ))?;
+    for view in projects {
+        let mut services = BTreeSet::new();
+        for container in view.containers.iter().filter(|container| container.host == host.name) {
+            services.insert(container.instance.service.as_str());
+            let service = view.project.services.get(&container.instance.service);
+            let waits = service.is_some_and(|service| {
+                let Placement { home, volumes, stays_for, .. } = &service.placement;
+                home.is_some() || !volumes.is_empty() || *stays_for == Some(OwnData::Named)
+            });
+            if !restores && service.is_some_and(|service| !service.placement.volumes.is_empty()) {
+                console.print(format_args!(
+                    "The volumes of {} are on that host. Keep its disk.",
+                    container.name
+                ))?;
+            }
+            if let Some(why) = container.report.keeps_data.as_ref().filter(|_| !waits) {
+                let text = format!(
+                    "{} starts elsewhere without its data on that host: it {why}.",
+                    container.name
+                );
+                console.print(printable(&text).collect::<String>())?;
+            }
+        }
+        if view.project.home == host.name && !restores {
+            console.print(format_args!(
+                "It was the home host of {0}. \"portolan compose -p {0} home HOST\" names another one.",
+                view.name
+            ))?;
+        }
+        if !services.is_empty() {
+            let (services, project) = (Vec::from_iter(services).join(", "), &view.name);
+            console.print(format_args!(
+                "It may still run {services} of {project}, and knows their secrets."
+            ))?;
+        }
+    }
+    if host.runs_server || host.raft.is_some() {
+        console.print(
+            "It was a server, and its disk has all secrets of the cluster. Erase that disk.",
+        )?;
+    }
+    // The removal has succeeded, whatever this request does.
+    let others = Hosts::read(api).await.map(|hosts| hosts.nodes).unwrap_or_default();
+    if host.raft.is_some() && others.iter().filter(|it| it.raft.is_some()).count() < FIRST_SERVERS {
+        console
+            .print("Fewer than three servers are left: \"portolan node promote HOST\" adds one.")?;
+    }
+    for other in others {
+        if matches!(other.identity.as_str(), "none" | "waiting") {
+            console
+                .print(format_args!("{} has no identity, and has to join again.", other.shown()))?;
+        }
+    }
+    Ok(DONE)
+}

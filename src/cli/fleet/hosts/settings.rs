@@ -1,0 +1,279 @@
+//! `node label`, `capacity`, `drain`, `activate` and `rebalance`: what the scheduler may put on a host.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use cli_base::columns::printable;
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::target::Servers;
+use deploy::Fleet;
+use fleet_types::api::{ContainerView, HostChange, HostView, ProjectView};
+use fleet_types::{Health, Options, OwnData, Trouble, Wanted};
+use tokio::time::{Instant, sleep};
+
+/// How long a drain may go on without any change, before the command stops waiting.
+const STALL_MAX: Duration = Duration::from_mins(5);
+/// How long the leader may take to plan after a change.
+const PLAN_MAX: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(200);
+const MEBIBYTE: u64 = 1024 * 1024;
+
+/// Sets or removes labels of a host, and prints all of them. Constraints in Compose files choose by labels.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Label {
+    #[command(flatten)]
+    target: Servers,
+    /// The host, and then NAME=VALUE to set a label, or NAME- to remove one.
+    #[arg(value_name = "HOST [LABEL]")]
+    args: Vec<String>,
+}
+
+/// Sets how much containers may reserve on a host, and prints it.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Capacity {
+    #[command(flatten)]
+    target: Servers,
+    /// Processors, such as 1.5; 0 for all that the host has.
+    #[arg(long, value_name = "number", value_parser = parse_cpus)]
+    cpus: Option<u64>,
+    /// Memory, such as 512m or 4g; 0 for all that the host has.
+    #[arg(long, value_name = "size", value_parser = parse_size)]
+    memory: Option<u64>,
+    /// The host.
+    #[arg(value_name = "HOST")]
+    args: Vec<String>,
+}
+
+/// Moves the containers of Compose projects off a host, and keeps new ones away.
+///
+/// Containers whose data is on the host stay. The command names them, and then ends with 1.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Drain {
+    #[command(flatten)]
+    target: Servers,
+    /// Also move the containers whose only data is in anonymous volumes. They start with empty ones.
+    #[arg(long)]
+    discard_anonymous: bool,
+    /// The name of the host.
+    #[arg(value_name = "HOST")]
+    args: Vec<String>,
+}
+
+/// Switches rebalancing on or off for the whole cluster, and prints which it is.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rebalance {
+    #[command(flatten)]
+    target: Servers,
+    /// Without this, nothing changes.
+    #[arg(value_name = "on|off")]
+    args: Vec<String>,
+}
+
+impl Drain {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let [name] = self.args.as_slice() else {
+            return console.wrong_number_of_arguments(1, self.args.len());
+        };
+        let (fleet, discards_anonymous) =
+            (Fleet::new(self.target.open()?, false), self.discard_anonymous);
+        let change =
+            HostChange { is_drained: Some(true), discards_anonymous, ..HostChange::default() };
+        let before = fleet.projects().await?;
+        if fleet.change_host(name, &change).await?.settings.discards_anonymous != discards_anonymous
+        {
+            bail!("{name} is drained, but this server is too old for -discard-anonymous");
+        }
+        if discards_anonymous {
+            await_discards(&fleet, name, &before).await?;
+        }
+        follow_drain(&fleet, name, console).await
+    }
+}
+
+/// Waits until the leader has seen that anonymous volumes may go. Until then, the reasons that an earlier drain has
+/// left would end the command.
+async fn await_discards(fleet: &Fleet, host: &str, before: &[ProjectView]) -> Result<()> {
+    let deadline = Instant::now() + PLAN_MAX;
+    for old in before {
+        let is_freed = |container: &&ContainerView| {
+            let service = old.project.services.get(&container.instance.service);
+            container.host.eq_ignore_ascii_case(host)
+                && service.is_some_and(|own| own.placement.stays_for == Some(OwnData::Anonymous))
+        };
+        for ContainerView { name, .. } in old.containers.iter().filter(is_freed) {
+            let Some(why) = old.progress.stuck.get(name) else { continue };
+            let is_same = |view: ProjectView| view.progress.stuck.get(name) == Some(why);
+            while fleet.project(&old.name).await?.is_some_and(is_same) && Instant::now() < deadline
+            {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Rebalance {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let new = match self.args.as_slice() {
+            [] => None,
+            [word] if word == "on" || word == "off" => Some(Options { rebalances: word == "on" }),
+            _ => bail!("Write on or off"),
+        };
+        let options = Fleet::new(self.target.open()?, false).options(new).await?;
+        let state = if options.rebalances { "on" } else { "off" };
+        console.print(format_args!("Rebalancing is {state}.")).map(|()| DONE)
+    }
+}
+
+impl Label {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let Some((host, words)) = self.args.split_first() else {
+            return console.wrong_number_of_arguments(1, 0);
+        };
+        let mut change = HostChange::default();
+        for word in words {
+            match (word.split_once('='), word.strip_suffix('-')) {
+                (Some((name, value)), _) => {
+                    change.labels.insert(name.to_owned(), Some(value.to_owned()))
+                }
+                (None, Some(name)) => change.labels.insert(name.to_owned(), None),
+                (None, None) => {
+                    bail!("Write {word}=VALUE to set the label, or {word}- to remove it")
+                }
+            };
+        }
+        let labels = Fleet::new(self.target.open()?, false)
+            .change_host(host, &change)
+            .await?
+            .settings
+            .labels;
+        labels
+            .iter()
+            .try_for_each(|(name, value)| console.print(format_args!("{name}={value}")))
+            .map(|()| DONE)
+    }
+}
+
+impl Capacity {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
+        let [name] = self.args.as_slice() else {
+            return console.wrong_number_of_arguments(1, self.args.len());
+        };
+        let change =
+            HostChange { millicpus: self.cpus, memory: self.memory, ..HostChange::default() };
+        let HostView { host, settings, .. } =
+            Fleet::new(self.target.open()?, false).change_host(name, &change).await?;
+        let or_own = |set, own| if set == 0 { own } else { set };
+        let millicpus = or_own(settings.capacity.millicpus, host.capacity.millicpus);
+        let mebibytes = or_own(settings.capacity.memory, host.capacity.memory) / MEBIBYTE;
+        let (whole, part) = (millicpus / 1000, millicpus % 1000 / 10);
+        let text = format!(
+            "Containers may reserve {whole}.{part:02} processors and {mebibytes} MiB on {name}."
+        );
+        console.print(text).map(|()| DONE)
+    }
+}
+
+fn parse_cpus(text: &str) -> Result<u64, &'static str> {
+    thousandths(text).ok_or("write a number, such as 1.5")
+}
+
+fn parse_size(text: &str) -> Result<u64, &'static str> {
+    let text = text.to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let power =
+        ["", "k", "m", "g", "t"].iter().position(|it| *it == unit.trim_end_matches(['i', 'b']));
+    let bytes = thousandths(number.trim())
+        .zip(power)
+        .and_then(|(number, power)| number.checked_mul(1 << (10 * power)));
+    bytes.map(|bytes| bytes / 1000).ok_or("write a size, such as 512m or 4g")
+}
+
+fn thousandths(text: &str) -> Option<u64> {
+    let (whole, part) = text.split_once('.').unwrap_or((text, ""));
+    format!("{whole}{part:0<3}").parse().ok().filter(|_| part.len() <= 3 && !text.is_empty())
+}
+
+/// Lets a drained host get containers again.
+pub(super) async fn activate(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
+    fleet
+        .change_host(name, &HostChange { is_drained: Some(false), ..HostChange::default() })
+        .await?;
+    console.print(format_args!("{name} gets new containers again.")).map(|()| DONE)
+}
+
+/// Waits for the containers of a drained host, and names those that can't move. The exit code is 0 if none is left.
+async fn follow_drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
+    let (mut here, mut changed_at) = (BTreeSet::new(), Instant::now());
+    let mut failures = Vec::new();
+    let mut say = |line: &str| console.print(printable(line).collect::<String>());
+    loop {
+        let (projects, mut stuck, mut is_moving) = (fleet.projects().await?, Vec::new(), false);
+        let containers =
+            projects.iter().flat_map(|view| view.containers.iter().map(move |it| (view, it)));
+        let is_left = |it: &ContainerView| {
+            it.host.eq_ignore_ascii_case(name) && it.instance.wanted.is_leaving()
+        };
+        let left: BTreeSet<_> =
+            containers.clone().filter(|(_, it)| is_left(it)).map(|(_, it)| &it.name).collect();
+        for (view, ContainerView { name: container, host, instance, report, .. }) in containers {
+            let is_here = host.eq_ignore_ascii_case(name);
+            let has_failed = report.error.is_some() && !report.lacks_image;
+            let has_arrived = report.order == instance.order
+                && report.health != Some(Health::Starting)
+                && !(instance.wanted == Wanted::Prepare && instance.history.has_run);
+            // A container of "run" ends by itself, and is not ordered to run.
+            let runs = instance.wanted == Wanted::Run || instance.wanted.is_leaving();
+            if is_here && runs {
+                let why = view
+                    .progress
+                    .stuck
+                    .get(container)
+                    .or(view.progress.blocked.get(&instance.service));
+                is_moving |= why.is_none();
+                stuck.extend(why.map(|why| format!("{container} can't move: {why}")));
+                here.insert(container.clone());
+            } else if left.contains(container) {
+                // Its predecessor stands for both.
+            } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
+                say(&format!("{container} has moved to {host}."))?;
+                failures
+                    .extend(Trouble::of(instance, report).map(|it| format!("{container} {it}")));
+                changed_at = Instant::now();
+            } else {
+                is_moving |= !is_here && here.contains(container);
+            }
+        }
+        if is_moving && changed_at.elapsed() < STALL_MAX {
+            sleep(PAUSE).await;
+            continue;
+        }
+        failures.extend(stuck);
+        failures.extend(
+            is_moving
+                .then(|| "Some containers still move; \"portolan status\" shows why.".to_owned()),
+        );
+        failures.iter().try_for_each(|line| say(line))?;
+        say(&format!("{name} is drained, until \"portolan node activate {name}\"."))?;
+        return Ok(if failures.is_empty() { DONE } else { FAILED });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn processors_and_sizes_are_read_as_docker_writes_them() {
+        let cpus =
+            ["2", "1.5", ".25", "0", "", "-1", "1e3", "0.0001"].map(|text| parse_cpus(text).ok());
+        assert_eq!(cpus, [Some(2000), Some(1500), Some(250), Some(0), None, None, None, None]);
+        let sizes =
+            ["0", "512m", "1.5G", "2GiB", "1 kb", "g", "4x"].map(|text| parse_size(text).ok());
+        assert_eq!(
+            sizes,
+            [Some(0), Some(512 << 20), Some(3 << 29), Some(2 << 30), Some(1024), None, None]
+        );
+    }
+}

@@ -1,0 +1,174 @@
+//! `volume ls`, `volume rm` and `volume forget`.
+
+use std::io::IsTerminal as _;
+
+use anyhow::{Result, bail};
+use bollard::errors::Error::DockerResponseServerError;
+use bollard::query_parameters::RemoveVolumeOptions;
+use cli_base::columns::{row, shown, table};
+use cli_base::console::Console;
+use cli_base::target::Target;
+use engines::Engines as _;
+use fleet_types::volumes::{Kind, Role, Step, Transfer, VolumeChange, VolumeView};
+
+use super::client::Client;
+
+/// Lists the named volumes of all hosts, with their users and with what happens to them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ls {
+    #[command(flatten)]
+    target: Target,
+    /// Print everything as JSON.
+    #[arg(long)]
+    json: bool,
+    #[arg(hide = true)]
+    pub(super) args: Vec<String>,
+}
+
+/// Deletes a volume that no service uses, such as the old data after a move.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Rm {
+    #[command(flatten)]
+    target: Target,
+    /// The volume's host, if several have one with this name.
+    #[arg(long, value_name = "name")]
+    host: Option<String>,
+    /// Don't ask before deleting a volume that is not old data.
+    #[arg(long)]
+    yes: bool,
+    /// The volume.
+    #[arg(value_name = "VOLUME")]
+    pub(super) args: Vec<String>,
+}
+
+/// Lets the users of a volume whose host is gone for good start with an empty one.
+///
+/// If you have a backup, use "volume restore -host HOST -replace" instead.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Forget {
+    #[command(flatten)]
+    target: Target,
+    /// Don't ask.
+    #[arg(long)]
+    yes: bool,
+    /// The volume.
+    #[arg(value_name = "VOLUME")]
+    pub(super) args: Vec<String>,
+}
+
+impl Ls {
+    pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<()> {
+        let volumes = Client::open(&self.target)?.volumes().await?;
+        if self.json {
+            return console.print(serde_json::to_string_pretty(&volumes)?);
+        }
+        let mut rows = vec![row(["NAME", "HOST", "USERS", "STATE"])];
+        for volume in &volumes {
+            let users = if volume.users.is_empty() { "-".to_owned() } else { users(volume) };
+            rows.push(
+                [&volume.name, &volume.host, &users, &state(volume)].map(|it| shown(it)).into(),
+            );
+        }
+        console.print(table(&rows))
+    }
+}
+
+fn users(volume: &VolumeView) -> String {
+    volume.users.iter().map(String::as_str).collect::<Vec<_>>().join(",")
+}
+
+fn state(volume: &VolumeView) -> String {
+    let role = match volume.role {
+        Role::Current => "current",
+        Role::Other => "not chosen",
+        Role::Old => "old",
+        Role::Incoming => "unfinished",
+    };
+    let news = volume.transfer.as_ref().and_then(|Transfer { kind, to, step, .. }| {
+        let what = if *kind == Kind::Move { format!("move to {to}") } else { kind.to_string() };
+        Some(match step {
+            Step::Receiving => format!("{what}: the archive arrives"),
+            Step::Stopping => format!("{what}: the users stop"),
+            Step::Working => format!("{what}: under way"),
+            Step::Failed(why) => format!("the last {what} was given up: {why}"),
+            Step::Done => return None,
+        })
+    });
+    let down = (!volume.is_host_up).then(|| "the host is down".to_owned());
+    [Some(role.to_owned()), down, news].into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+pub(crate) fn confirm(question: &str, console: &mut Console<'_>) -> Result<()> {
+    let mut answer = String::new();
+    if std::io::stdin().is_terminal() {
+        console.print_error(format_args!("{question} [y/N]"))?;
+        std::io::stdin().read_line(&mut answer)?;
+    }
+    if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        bail!("Nothing has changed. {question} -yes agrees");
+    }
+    Ok(())
+}
+
+impl Rm {
+    pub(super) async fn run(&self, name: &str, console: &mut Console<'_>) -> Result<()> {
+        let client = Client::open(&self.target)?;
+        let check = async || {
+            let volume = client.find(name, self.host.as_deref()).await?;
+            if !volume.users.is_empty() {
+                let (host, users) = (shown(&volume.host), shown(&users(&volume)));
+                bail!(
+                    "{name} on {host} has the data of {users}; \"portolan compose down -v\" deletes it"
+                );
+            }
+            let is_its = |it: &String| it == name || name.starts_with(&format!("{it}."));
+            let transfers = client.transfers().await?.list;
+            if let Some(it) =
+                transfers.iter().find(|it| it.is_open() && it.volumes.iter().any(is_its))
+            {
+                bail!("A {} of {} is under way; wait for its end", it.kind, it.names());
+            }
+            Ok(volume)
+        };
+        let VolumeView { host, role, .. } = check().await?;
+        if matches!(role, Role::Current | Role::Other) && !self.yes {
+            confirm(
+                &format!("{name} on {} is no old copy. Delete its data?", shown(&host)),
+                console,
+            )?;
+            if check().await?.host != host {
+                bail!("{name} has moved meanwhile");
+            }
+        }
+        let engine = client.fleet.connect(&host).await?;
+        match engine.remove_volume(name, None::<RemoveVolumeOptions>).await {
+            Err(DockerResponseServerError { message, .. }) => bail!("{}", shown(&message)),
+            removed => removed?,
+        }
+        console.print(format_args!("Deleted {name} on {}.", shown(&host)))
+    }
+}
+
+impl Forget {
+    pub(super) async fn run(&self, name: &str, console: &mut Console<'_>) -> Result<()> {
+        let client = Client::open(&self.target)?;
+        let volume = client.find(name, None).await?;
+        let host = shown(&volume.host);
+        if !volume.is_host_up {
+            let users =
+                if volume.users.is_empty() { "Its next users".to_owned() } else { users(&volume) };
+            console.print_error(format_args!(
+                "{name} is on {host}, which is down. {} will start with an EMPTY volume on another host.\n\
+                 If {host} returns, it keeps the data as {name}.old-TIME, and no service gets that.",
+                shown(&users)
+            ))?;
+        }
+        if !self.yes && !volume.is_host_up {
+            confirm("Forget the data?", console)?;
+        } else if !self.yes {
+            bail!("{host} is up; \"portolan volume move\" takes {name} to another host");
+        }
+        client.change(&VolumeChange::Forget(name.to_owned())).await?;
+        console.print(format_args!("Forgot {name} on {host}."))
+    }
+}

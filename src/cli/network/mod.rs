@@ -1,9 +1,0 @@
-//! `network`: the networks that containers on all hosts share. `networks` has the table of its commands.
-
-mod attach;
-mod check;
-mod errors;
-mod networks;
-
-pub(super) use errors::plain_error;
-pub(super) use networks::{Network, exists_any};

@@ -1,0 +1,399 @@
+//! The commands `cluster create` and `cluster join`.
+
+use access::{Authority, random_secret};
+use anyhow::{Context as _, Result, anyhow, bail};
+use base::limits::FIRST_SERVERS;
+use cli_base::api::Api;
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::hints::Cause;
+use config::{address_towards, own_address};
+
+use super::enrolment::{Admission, WasRemoved, WrongLine, await_admission};
+use super::line::Token;
+use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
+use super::rebuild::ClusterBackup;
+use super::servers::{release, take_lock, wait_until_server};
+use super::token::{ClusterToken, Invitation};
+use super::traffic;
+use crate::validate::random_key;
+
+/// Makes this host the first of a new cluster, or a member of an existing one.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Cluster {
+    Create(Create),
+    Join(Join),
+    Token(Token),
+}
+
+/// Starts a new, secure cluster on this host, and prints the command for the other hosts.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Create {
+    #[command(flatten)]
+    place: Place,
+    /// Name of the datacenter; by default dc1, or the name in the backup. Clusters that you will link need different names.
+    #[arg(long, value_name = "name")]
+    datacenter: Option<String>,
+    /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.
+    #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with = "restore")]
+    traffic: Option<bool>,
+    /// Rebuild a cluster whose hosts are all gone, with its services, from its target for backups.
+    #[arg(long, value_name = "url")]
+    restore: Option<String>,
+    /// File with the password of the backups; by default `RESTIC_PASSWORD`, or else standard input.
+    #[arg(long = "password-file", value_name = "path", requires = "restore")]
+    password_file: Option<std::path::PathBuf>,
+    #[arg(hide = true)]
+    args: Vec<String>,
+}
+
+/// Makes this host a member of the cluster that has printed the join line; `-` reads the line from
+/// standard input, which keeps it out of the shell's history. The first three hosts become servers.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Join {
+    #[command(flatten)]
+    place: Place,
+    /// Join as an agent, even if the cluster has fewer than three servers.
+    #[arg(long = "agent-only")]
+    agent_only: bool,
+    #[arg(value_name = "LINE")]
+    args: Vec<String>,
+}
+
+impl Cluster {
+    pub(crate) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        match self {
+            Self::Create(create) => create.run(console).await,
+            Self::Join(join) => join.run(console).await,
+            Self::Token(token) => token.run(console).await,
+        }
+    }
+}
+
+impl Create {
+    async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        if !self.args.is_empty() {
+            return console.wrong_number_of_arguments(0, self.args.len());
+        }
+        if let Some(url) = &self.restore {
+            return Box::pin(self.rebuild(url, console)).await;
+        }
+        traffic::check_choice(self.traffic, &self.place)?;
+        let Membership { mut token, bind, .. } = self.create(None).await?;
+        token.needs_wireguard = traffic::begin(self.traffic, &self.place, console).await?;
+        if self.place.no_start {
+            return self.place.print_start(console, &token);
+        }
+        console
+            .print(format_args!("This host is the first server of a new cluster, at {bind}."))?;
+        print_join(console, &token)
+    }
+
+    async fn rebuild(&self, url: &str, console: &mut Console<'_>) -> Result<u8> {
+        let backup = ClusterBackup::fetch(url, self.password_file.as_deref(), console).await?;
+        if !self.place.file().exists() {
+            self.create(backup.datacenter.as_deref()).await?;
+            if self.place.no_start {
+                let folder = self.place.config_dir.display();
+                console.print(
+                    "Nothing is restored yet. Start the agent, and then run this command again:",
+                )?;
+                return console
+                    .print(format_args!("  portolan agent -config-dir={folder}"))
+                    .map(|()| DONE);
+            }
+        }
+        let name = self.place.load()?.datacenter;
+        if let Some(former) = backup.datacenter.as_ref().filter(|former| **former != name) {
+            console.print_error(format_args!(
+                "The backup is of the datacenter {former:?}, but this one is called {name:?}. Links to other datacenters need the former name."
+            ))?;
+        }
+        await_admission(&self.place.wait_for_leader().await?).await?;
+        // Only now is the admin socket surely there.
+        backup.restore(&self.place.target.open_local()?, console).await
+    }
+
+    /// Writes the configuration, and starts the service unless it shall not.
+    async fn create(&self, former_name: Option<&str>) -> Result<Membership> {
+        self.place.must_be_free()?;
+        let bind = self.place.bind.map_or_else(own_address, Ok);
+        let bind = bind.map_err(|why| anyhow!("{why}. Choose one with -bind=ADDRESS"))?;
+        if bind.is_unspecified() {
+            bail!("-bind must be an address at which other hosts reach this one");
+        }
+        let name = self.datacenter.as_deref().or(former_name).unwrap_or("dc1");
+        let text = format!("{bind},{name},{}", random_key()?);
+        let mut token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
+        let authority = random_secret();
+        let fingerprint = Authority::new(&authority).fingerprint();
+        token.invitation = Some(Invitation { authority: fingerprint, secret: random_secret() });
+        let (role, authority) = (Role::First, Some(authority));
+        let mut membership = Membership { token, bind, role, authority, is_joining: true };
+        self.place.write(&membership)?;
+        if self.place.no_start {
+            return Ok(membership);
+        }
+        start_service()?;
+        await_admission(&self.place.wait_for_leader().await?).await?;
+        // If this host loses its data later, it must not start a second cluster.
+        (membership.role, membership.is_joining) = (Role::Server, false);
+        self.place.write(&membership)?;
+        Ok(membership)
+    }
+}
+
+impl Join {
+    async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let [token] = self.args.as_slice() else {
+            return console.fail("Exactly one join line is needed: portolan cluster join LINE");
+        };
+        let token = match token.as_str() {
+            "-" => ClusterToken::from_input()
+                .inspect_err(|_| {
+                    console.because(Cause::InvalidToken);
+                })
+                .context("Error reading the join line")?,
+            token => token.parse(),
+        };
+        let token = match token {
+            Ok(token) => token,
+            Err(why) => return console.because(Cause::InvalidToken).fail(why),
+        };
+        if token.needs_wireguard {
+            traffic::check_before_join(&self.place)?;
+        }
+        // A host may try again if it did not reach the cluster, also through another member.
+        let earlier = self.place.is_server_with(&token)?;
+        match earlier {
+            None => {
+                if self.place.has_other_key(&token)? {
+                    console
+                        .print_error("The key of this host differs from that in the join line.")?;
+                }
+                self.place.must_be_free()?;
+            }
+            Some(true)
+                if self.place.no_start || self.agent_only || self.place.knows_others().await? =>
+            {
+                return console.fail("This host is a server of this cluster already");
+            }
+            // After `leave`, the first server of a cluster knows the address of no other member.
+            Some(_) => {}
+        }
+        let bind = self.place.bind.map_or_else(|| address_towards(token.address), Ok);
+        let bind = bind.map_err(|why| anyhow!("{why}"))?;
+        if bind == token.address {
+            return console.fail(format_args!("The join line is of this host itself, {bind}"));
+        }
+        let was_server = earlier == Some(true);
+        let is_candidate = token.invitation.is_some() && !self.agent_only && !self.place.no_start;
+        let role = if is_candidate { Role::Candidate } else { Role::Agent };
+        let role = if was_server { Role::Server } else { role };
+        let membership = Membership { token, bind, role, authority: None, is_joining: true };
+        self.place.write(&membership)?;
+        if self.place.no_start {
+            return self.place.print_start(console, &membership.token);
+        }
+        start_service()?;
+        self.enter(membership, earlier.is_none(), console).await
+    }
+
+    /// Waits until the running agent is a member. A host that `is_new` keeps nothing of a wrong line.
+    async fn enter(
+        &self,
+        mut membership: Membership,
+        is_new: bool,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let admitted = async {
+            let api = self.place.wait_for_leader().await?;
+            let admission = await_admission(&api).await;
+            if is_new && admission.as_ref().is_err_and(anyhow::Error::is::<WrongLine>) {
+                // The others would report this host as failed.
+                drop(api.put("agent/leave", &[], Vec::new()).await);
+            }
+            anyhow::Ok((api, admission?))
+        };
+        let (api, admission) = match admitted.await {
+            Err(error) if is_new && (error.is::<KeyRefused>() || error.is::<WrongLine>()) => {
+                self.place.undo_join()?;
+                return Err(error);
+            }
+            Err(error) if error.is::<WasRemoved>() => {
+                console.print_error(error)?;
+                return self.place.must_be_free().map(|()| FAILED);
+            }
+            admitted => admitted?,
+        };
+        let (bind, was_server) = (membership.bind, membership.role == Role::Server);
+        membership.is_joining = false;
+        self.place.write(&membership)?;
+        match admission {
+            Admission::Waiting(text) => console.print(text)?,
+            Admission::Open | Admission::Member(client::Role::Server) if was_server => {
+                wait_until_server(&api).await?;
+                console.print(format_args!(
+                    "This host is a server of the cluster again, at {bind}."
+                ))?;
+            }
+            Admission::Open => return self.take_role(&api, membership, console).await,
+            Admission::Member(client::Role::Server) => {
+                self.become_server(membership, console).await?;
+            }
+            Admission::Member(client::Role::Agent) => {
+                console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
+            }
+        }
+        traffic::check_after_join(&self.place, &api).await.map(|()| DONE)
+    }
+
+    async fn become_server(
+        &self,
+        mut membership: Membership,
+        console: &mut Console<'_>,
+    ) -> Result<Api> {
+        membership.role = Role::Server;
+        self.place.write(&membership)?;
+        start_service()?;
+        let api = self.place.wait_for_leader().await?;
+        let (servers, bind) = (wait_until_server(&api).await?, membership.bind);
+        console.print(format_args!("This host is a server of the cluster, at {bind}."))?;
+        if servers < FIRST_SERVERS {
+            console.print("With a third server, the cluster survives the loss of any one.")?;
+        }
+        Ok(api)
+    }
+
+    /// Makes this host, which is a member of a cluster that is not secure, a server if that needs one.
+    async fn take_role(
+        &self,
+        api: &Api,
+        membership: Membership,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let bind = membership.bind;
+        let lock = if self.agent_only { None } else { take_lock(api).await? };
+        if let Some(session) = lock {
+            release(&self.become_server(membership, console).await?, &session).await?;
+        } else {
+            console.print(format_args!("This host is a member of the cluster, at {bind}."))?;
+        }
+        Ok(DONE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+    use std::process::Command;
+
+    use config::Config;
+
+    use crate::table::COMMANDS;
+
+    const TOKEN: &str = "10.99.0.1,dc1,WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
+
+    #[test]
+    fn the_configuration_is_written_and_read_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = format!("-config-dir={}", dir.path().display());
+        std::fs::write(dir.path().join("a.hcl"), "data_dir = \"/x\"\nnode_name = \"n\"").unwrap();
+        let flags = [folder.as_str(), "-no-start", "-bind=127.0.0.1"];
+        let create = ["cluster", "create", flags[0], flags[1], flags[2], "-datacenter=north"];
+        let (code, first) = COMMANDS.run_alone(&create);
+        assert_eq!(code, 0, "{first}");
+        let file = dir.path().join("cluster.hcl");
+        assert_eq!(std::fs::metadata(&file).unwrap().mode() & 0o777, 0o640);
+        let config = Config::load(std::slice::from_ref(&folder)).unwrap();
+        assert!(config.server && config.expect() == 1 && config.datacenter == "north");
+        let (code, token) = COMMANDS.run_alone(&["cluster", "token", &folder]);
+        assert_eq!((code, first.contains(&token)), (0, true), "{first}\n{token}");
+        let (code, again) = COMMANDS.run_alone(&create);
+        assert_eq!((code, again.contains("set up for a cluster already")), (1, true), "{again}");
+        let (code, text) =
+            COMMANDS.run_alone(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);
+        assert_eq!((code, text.contains("key of this host differs")), (1, true), "{text}");
+
+        std::fs::remove_file(&file).unwrap();
+        let (code, text) =
+            COMMANDS.run_alone(&["cluster", "join", flags[0], flags[1], flags[2], TOKEN]);
+        assert_eq!(code, 0, "{text}");
+        let config = Config::load(std::slice::from_ref(&folder)).unwrap();
+        assert_eq!((config.server, config.retry_join), (false, vec!["10.99.0.1".to_owned()]));
+
+        let of_another_member = TOKEN.replace("10.99.0.1", "10.99.0.2");
+        let (code, text) = COMMANDS.run_alone(&[
+            "cluster",
+            "join",
+            flags[0],
+            flags[1],
+            flags[2],
+            &of_another_member,
+        ]);
+        assert_eq!(code, 0, "{text}");
+        assert_eq!(Config::load(&[folder]).unwrap().retry_join, ["10.99.0.2"]);
+    }
+
+    #[test]
+    fn the_token_has_the_key_that_is_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folder, data) =
+            (format!("-config-dir={}", dir.path().display()), dir.path().join("d"));
+        let text = format!("data_dir = \"{}\"\nnode_name = \"n\"", data.display());
+        std::fs::write(dir.path().join("a.hcl"), text).unwrap();
+        let (code, text) =
+            COMMANDS.run_alone(&["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1"]);
+        assert_eq!(code, 0, "{text}");
+        let first = Config::load(std::slice::from_ref(&folder)).unwrap().encrypt.key.unwrap();
+        let (_, text) = COMMANDS.run_alone(&["cluster", "token", &folder]);
+        assert!(text.contains(&first), "{text}");
+        assert!(!data.exists(), "the agent creates its files itself");
+
+        let second = "WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
+        std::fs::create_dir_all(data.join("serf")).unwrap();
+        let keys = serde_json::json!([second, first]).to_string();
+        std::fs::write(data.join("serf/local.keyring"), keys).unwrap();
+        let (code, text) = COMMANDS.run_alone(&["cluster", "token", &folder]);
+        assert_eq!((code, text.contains(&format!("127.0.0.1,dc1,{second}"))), (0, true), "{text}");
+    }
+
+    #[test]
+    fn the_line_to_start_over_works() {
+        for has_data in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let (folder, data) =
+                (format!("-config-dir={}", dir.path().display()), dir.path().join("it's here"));
+            let text = format!("data_dir = \"{}/\"\nnode_name = \"n\"", data.display());
+            std::fs::write(dir.path().join("a.hcl"), text).unwrap();
+            let create = ["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1"];
+            assert_eq!(COMMANDS.run_alone(&create).0, 0);
+            if has_data {
+                std::fs::create_dir_all(data.join("raft")).unwrap();
+            }
+            let (_, refusal) = COMMANDS.run_alone(&create);
+            assert!(refusal.contains("This host is a server."), "{refusal}");
+            let line = refusal.lines().find(|line| line.starts_with("  ")).unwrap();
+            assert!(Command::new("sh").args(["-c", line]).status().unwrap().success(), "{line}");
+            assert_eq!(COMMANDS.run_alone(&create).0, 0, "{line}");
+        }
+    }
+
+    #[test]
+    fn data_of_another_cluster_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folder, data) =
+            (format!("-config-dir={}", dir.path().display()), dir.path().join("d"));
+        std::fs::create_dir_all(data.join("raft")).unwrap();
+        let text = format!("data_dir = \"{}\"\nnode_name = \"n\"", data.display());
+        std::fs::write(dir.path().join("a.hcl"), text).unwrap();
+        let (code, text) = COMMANDS.run_alone(&[
+            "cluster",
+            "join",
+            &folder,
+            "-no-start",
+            "-bind=127.0.0.1",
+            TOKEN,
+        ]);
+        assert_eq!((code, text.contains("data of another cluster")), (1, true), "{text}");
+    }
+}

@@ -1,0 +1,170 @@
+//! `cluster create -restore`: gives the only host of a new cluster all that a lost cluster has backed up.
+//!
+//! The command can be repeated. The cluster's state is restored only while the new cluster has no projects and no target.
+
+use std::io::IsTerminal as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use base::environment::all_variables;
+use base::time::wall_seconds;
+use cli_base::api::Api;
+use cli_base::console::Console;
+use cli_fleet::backup::{ask, read_target, recover};
+use cli_fleet::hosts::remove_all_but;
+use config::decode_text;
+use deploy::Fleet;
+use engines::backups::{CLUSTER_TAG, ONLY_NAME, Repository, Restic};
+use fleet_types::backups::{BackupCommand, Target, age};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::Value;
+use snapshot::{SPACE_BYTES_MAX, unpack};
+use tokio::time::{Instant, sleep};
+
+use super::servers::PAUSE;
+
+/// How long the server may take to get its identity from the restored authority.
+const IDENTITY_MAX: Duration = Duration::from_secs(30);
+
+/// The last backup of a cluster.
+pub(super) struct ClusterBackup {
+    target: Target,
+    archive: Vec<u8>,
+    time: u64,
+    /// The name that the cluster had. Other datacenters, policies and clients know it by this name.
+    pub(super) datacenter: Option<String>,
+}
+
+impl ClusterBackup {
+    /// This changes nothing on the host, so a wrong address or password can be tried again.
+    pub(super) async fn fetch(
+        url: &str,
+        password_file: Option<&Path>,
+        console: &mut Console<'_>,
+    ) -> Result<Self> {
+        let mut target = read_target(url)?;
+        read_password(password_file, console)?.trim().clone_into(&mut target.password);
+        if target.password.is_empty() {
+            bail!(
+                "The password of the backups is needed: in -password-file, in RESTIC_PASSWORD, or on standard input"
+            );
+        }
+        let folder = std::env::temp_dir().join(format!("portolan-{}", uuid::Uuid::new_v4()));
+        std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
+        let read = async {
+            let restic = Restic::open(Repository::of_cluster(&target), &folder).await?;
+            let last = restic
+                .snapshots()
+                .await?
+                .into_iter()
+                .rfind(|snapshot| snapshot.tags == [CLUSTER_TAG]);
+            let (last, content) =
+                (last.context("there is no backup of the cluster")?, restic.scratch().await?);
+            restic.restore(&last.id, &content).await?;
+            anyhow::Ok((std::fs::read(content.join(ONLY_NAME))?, last.time()))
+        };
+        let read = Box::pin(read).await;
+        std::fs::remove_dir_all(folder)?;
+        let (archive, time) = read.with_context(|| format!("Error reading {}", target.url))?;
+        let datacenter = datacenter_of(&archive).context("Error reading the cluster's state")?;
+        Ok(Self { target, archive, time, datacenter })
+    }
+
+    pub(super) async fn restore(self, api: &Api, console: &mut Console<'_>) -> Result<u8> {
+        if api.get_json::<Vec<Value>>("agent/members", &[]).await?.len() > 1 {
+            bail!(
+                "This host is in a cluster with others. There, \"portolan node rm -restore\" brings services back"
+            );
+        }
+        if ask::<Option<String>>(api, &BackupCommand::ShowTarget).await?.is_none() {
+            let keys = api.send(reqwest::Method::GET, "kv/", &[("keys", "")], Vec::new()).await?;
+            let has_keys = keys.json::<Vec<String>>().is_ok_and(|keys| !keys.is_empty());
+            let agent = api.get_json::<Value>("agent/self", &[]).await?;
+            let has_etcd_keys =
+                ["Keys", "V2Bytes"].iter().any(|field| agent["Etcd"][field].as_u64() > Some(0));
+            if has_keys
+                || has_etcd_keys
+                || agent["ZooKeeper"]["HasData"] == true
+                || !Fleet::new(api.clone(), false).projects().await?.is_empty()
+            {
+                bail!(
+                    "The cluster of this host has projects or keys, which a restore would replace"
+                );
+            }
+            api.put("snapshot", &[], self.archive)
+                .await
+                .context("Error restoring the cluster's state")?;
+            console.print(format_args!(
+                "The cluster has its state of {} ago.",
+                age(wall_seconds(), self.time)
+            ))?;
+        }
+        ask::<()>(api, &BackupCommand::MoveTarget(self.target)).await?;
+        let (agent, deadline) =
+            (api.get_json::<Value>("agent/self", &[]).await?, Instant::now() + IDENTITY_MAX);
+        while let Err(error) =
+            remove_all_but(api, agent["Config"]["NodeID"].as_str().unwrap_or_default()).await
+        {
+            if Instant::now() > deadline {
+                return Err(error);
+            }
+            sleep(PAUSE).await;
+        }
+        // A lost host with this one's name would keep it out of the catalog for a while. The restore has
+        // removed the lost servers, but their nodes would stay as critical ones.
+        let servers = api.get_json::<Vec<Value>>("catalog/service/consul", &[]).await?;
+        for node in api.get_json::<Vec<Value>>("catalog/nodes", &[]).await? {
+            let was_server = servers
+                .iter()
+                .any(|server| server["Node"] == node["Node"] && server["ServiceID"] == "consul");
+            if (was_server || node["Node"] == agent["Config"]["NodeName"])
+                && node["ID"] != agent["Config"]["NodeID"]
+            {
+                api.put(
+                    "catalog/deregister",
+                    &[],
+                    serde_json::json!({"Node": node["Node"]}).to_string().into_bytes(),
+                )
+                .await?;
+            }
+        }
+        ask::<()>(api, &BackupCommand::Rebuild).await?;
+        let code = recover(api, console).await?;
+        console
+            .print("\"portolan cluster token\" prints the line with which other hosts join.")
+            .map(|()| code)
+    }
+}
+
+/// Only the nodes of servers count, because an external node keeps its datacenter when the cluster is renamed.
+fn datacenter_of(archive: &[u8]) -> Result<Option<String>> {
+    let state = unpack(archive, SPACE_BYTES_MAX, || ())?.backup;
+    let servers = state.services.iter().filter(|service| service.id == "consul");
+    let nodes =
+        servers.filter_map(|server| state.nodes.iter().find(|node| node.name == server.node));
+    let newest = nodes.filter(|node| !node.datacenter.is_empty()).max_by_key(|node| node.modify);
+    Ok(newest.map(|node| node.datacenter.clone()))
+}
+
+fn read_password(file: Option<&Path>, console: &mut Console<'_>) -> Result<String> {
+    if let Some(file) = file {
+        let bytes =
+            std::fs::read(file).with_context(|| format!("Error reading {}", file.display()))?;
+        return decode_text(bytes).map_err(anyhow::Error::msg);
+    } else if let Some((_, password)) = all_variables().find(|(name, _)| name == "RESTIC_PASSWORD")
+    {
+        return Ok(password);
+    }
+    let (input, mut line) = (std::io::stdin(), String::new());
+    let usual = input.is_terminal().then(|| tcgetattr(&input)).transpose()?;
+    if let Some(mut hidden) = usual.clone() {
+        console.print_error("The password of the backups:")?;
+        hidden.local_modes.remove(LocalModes::ECHO);
+        tcsetattr(&input, OptionalActions::Now, &hidden)?;
+    }
+    let read = input.read_line(&mut line);
+    usual.map(|usual| tcsetattr(&input, OptionalActions::Now, &usual)).transpose()?;
+    Ok(read.map(|_| line)?)
+}

@@ -1,0 +1,67 @@
+//! Runs `portolan etcd`.
+
+use anyhow::Result;
+use cli_base::console::{Console, DONE, FAILED};
+
+use super::error::FlagError;
+use super::values::Values;
+use super::{logs, options, table};
+use crate::etcd_import::Import;
+
+/// The exit code of a Go program whose command line is wrong.
+const WRONG_FLAG: u8 = 2;
+
+/// Runs a server in place of etcd, or imports a snapshot of etcd.
+///
+/// Without a subcommand it takes etcd's flags, ETCD_* variables and configuration file, and uses only the
+/// ports that they name. So does this program under the name etcd. "etcd --help" lists the flags.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Etcd {
+    Import(Import),
+}
+
+impl Etcd {
+    pub(crate) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let Self::Import(import) = self;
+        import.run(console).await
+    }
+}
+
+/// The flags of the server, if the command line `args` starts one.
+pub(crate) fn server_arguments(args: &[String]) -> Option<&[String]> {
+    let is_etcd = |path: &str| path.rsplit('/').next() == Some("etcd");
+    match args {
+        [program, flags @ ..] if is_etcd(program) => Some(flags),
+        [_, command, flags @ ..] if command == "etcd" => {
+            flags.first().is_none_or(|word| word != "import").then_some(flags)
+        }
+        _ => None,
+    }
+}
+
+/// Runs the server until it stops, and returns the exit code.
+pub(crate) fn run(flags: &[String], console: &mut Console<'_>) -> Result<u8> {
+    let values = match Values::from_arguments(flags) {
+        Ok(values) => values,
+        Err(FlagError::Help) => return console.print(table::help()).map(|()| DONE),
+        Err(error @ (FlagError::NoFlag(_) | FlagError::Subcommand(_))) => return Err(error.into()),
+        Err(error) => {
+            return console
+                .print_error(format_args!("{error}\n{}", table::USAGE))
+                .map(|()| WRONG_FLAG);
+        }
+    };
+    if values.is_on("version") {
+        let (etcd, own) = (etcd_api::VERSION, env!("CARGO_PKG_VERSION"));
+        return console
+            .print(format_args!("etcd Version: {etcd}\nPortolan Version: {own}"))
+            .map(|()| DONE);
+    }
+    let values = values.complete(&base::environment::all_variables().collect())?;
+    logs::start(&values)?;
+    values.log_unused();
+    let options = options::read(&values)?;
+    let Err(error) = members::etcd::run(options) else { return Ok(DONE) };
+    tracing::error!(%error, "the server has stopped");
+    console.print_error(error).map(|()| FAILED)
+}

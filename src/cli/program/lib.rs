@@ -1,0 +1,29 @@
+//! The command line. `agent` starts a node; almost all other commands are clients of the HTTP API.
+//!
+//! This crate has the commands that start a server or work on its files. It adds those of the crates beside it, which
+//! need no server's code. Start reading in `run.rs`, which finds the command.
+
+mod agent;
+mod autopilot;
+mod cluster;
+mod completions;
+mod docker;
+mod etcd;
+mod etcd_import;
+mod operator;
+mod recover;
+mod reference;
+mod run;
+mod table;
+mod unsupported;
+mod validate;
+mod version;
+#[cfg(test)]
+mod wrong_address;
+mod zookeeper;
+mod zookeeper_import;
+
+pub use etcd::etcd_reference;
+pub use reference::reference;
+pub use run::run;
+pub use zookeeper::zookeeper_reference;

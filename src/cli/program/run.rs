@@ -1,0 +1,192 @@
+//! Finds the command that the arguments name, and runs it.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use cli_base::commands::exit_code;
+use cli_base::console::{Console, DONE, FAILED};
+use cli_base::hints::{self, hint};
+use cli_base::{api, unknown_command};
+use cli_fleet::cni;
+use config::{Config, cni_environment, flag_help};
+
+use super::table::COMMANDS;
+use super::{agent, cluster, completions, etcd, unsupported, version, zookeeper};
+
+/// Runs the command line `args`, whose first word is the program's own name.
+///
+/// For the command `agent`, this function reads the configuration and passes it to `run_agent`,
+/// which is called in this thread and outside any async runtime. All other commands run inside this
+/// function. If the program is called through a link named `consul`, its help texts use that name.
+/// Under the name `etcd` it is `portolan etcd`.
+/// Container runtimes start it without arguments, as a plugin of CNI.
+///
+/// The exit code is 0 after success, 1 after a failure, and 127 for an unknown command. Some
+/// commands have further codes.
+///
+/// Source: Consul commands (CLI), 1.8.
+pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitCode {
+    let (program, words) = match args.split_first() {
+        Some((first, rest)) => (program_of(first), rest),
+        None => ("portolan", &[][..]),
+    };
+    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
+    let mut console = Console::new(&mut out, &mut err);
+    console.is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
+    if let Some(words) = zookeeper::server_arguments(args) {
+        return ExitCode::from(exit_code(zookeeper::run(words, &mut console), &mut console));
+    }
+    if let Some(flags) = etcd::server_arguments(args) {
+        return ExitCode::from(exit_code(etcd::run(flags, &mut console), &mut console));
+    }
+    if words.is_empty()
+        && let Some(environment) = cni_environment()
+    {
+        return ExitCode::from(exit_code(cni::run(&environment, &mut console), &mut console));
+    }
+    cluster::hide_token(words);
+    let code = match words.split_first() {
+        Some((word, rest)) if word == "agent" => {
+            if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {
+                let shown = console.print(flag_help(program).trim_end()).map(|()| DONE);
+                return ExitCode::from(exit_code(shown, &mut console));
+            }
+            if let Some(config) = agent::load(rest, &mut console) {
+                return run_agent(config);
+            }
+            node::close_kept_ports();
+            FAILED
+        }
+        _ => run_command_line(program, words, &mut console),
+    };
+    if code != DONE
+        && program != "consul"
+        && let Some(hint) = hint(&unknown_command::meant(words, COMMANDS), console.cause)
+    {
+        drop(console.print_error(hint)); // standard error may be closed
+        if let Some(hint) = hints::full_disk(console.cause) {
+            drop(console.print_error(hint));
+        }
+    }
+    if program != "consul" && api::MAY_LACK_RIGHTS.load(std::sync::atomic::Ordering::Relaxed) {
+        drop(console.print_error(hints::HIDDEN));
+    }
+    ExitCode::from(code)
+}
+
+/// Runs any command except `agent`, and prints its error if it fails.
+pub(super) fn run_command_line(program: &str, words: &[String], console: &mut Console<'_>) -> u8 {
+    let done = run_command(program, words, console);
+    let code = exit_code(done, console);
+    exit_code(console.flush().map(|()| code), console)
+}
+
+fn run_command(program: &str, words: &[String], console: &mut Console<'_>) -> Result<u8> {
+    if let Some("-v" | "-version" | "--version") = words.first().map(String::as_str) {
+        return version::print(console);
+    }
+    if let Some(done) = completions::answer_consul_flags(words, console) {
+        return done;
+    }
+    if let Some(error) = unsupported::error(words) {
+        return console.fail(error);
+    }
+    let words = &unknown_command::meant(words, COMMANDS);
+    match words.split_first() {
+        Some((first, rest)) if first == "compose" => cli_compose::run(program, rest, console),
+        _ => COMMANDS.run(program, words, console),
+    }
+}
+
+/// The program's name for help texts: `consul` if it was called through a link with this name.
+fn program_of(first: &str) -> &'static str {
+    match Path::new(first).file_name().and_then(|name| name.to_str()) {
+        Some(name) if name.ends_with("consul") => "consul",
+        _ => "portolan",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cli_base::flags::help_of;
+
+    use super::*;
+
+    fn run_line(line: &str) -> (u8, String, String) {
+        let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let code = run_command_line("consul", &words, &mut Console::new(&mut out, &mut err));
+        (code, String::from_utf8(out).unwrap(), String::from_utf8(err).unwrap())
+    }
+
+    #[test]
+    fn command_tree_is_valid() {
+        COMMANDS.table().debug_assert();
+        assert!(!help_of(&COMMANDS.root("consul")).contains("--"));
+    }
+
+    #[test]
+    fn synonyms_are_replaced() {
+        for (typed, meant) in [
+            ("services list", "catalog services"),
+            ("services list -tags", "catalog services -tags"),
+            ("services register a.hcl", "services register a.hcl"),
+            ("service register a.hcl", "services register a.hcl"),
+            ("kv ls", "kv get -keys"),
+            ("kv get ls", "kv get ls"),
+            ("members", "members"),
+            ("help kv set a", "kv put -help"),
+            ("help", "-help"),
+        ] {
+            let words: Vec<_> = typed.split(' ').map(str::to_owned).collect();
+            assert_eq!(unknown_command::meant(&words, COMMANDS).join(" "), meant);
+        }
+    }
+
+    #[test]
+    fn program_uses_the_name_of_its_link() {
+        assert_eq!(program_of("/usr/bin/consul"), "consul");
+        assert_eq!(program_of("target/debug/portolan"), "portolan");
+        let (code, out, _) = run_line("kv get -h");
+        assert_eq!(code, 0);
+        assert!(out.contains("Usage: consul kv get"), "{out}");
+        let (code, out, _) = run_line("version");
+        assert_eq!(code, 0);
+        assert!(out.starts_with("Portolan v") && out.ends_with("(speaks Consul 1.8)\n"), "{out}");
+    }
+
+    #[test]
+    fn errors_for_wrong_values_have_gos_form() {
+        let (code, _, err) = run_line("kv put -flags=x a");
+        assert_eq!(code, 1);
+        assert!(err.starts_with("invalid value \"x\" for flag -flags: parse error\n"), "{err}");
+        let (code, _, err) = run_line("lock -timeout=x a b");
+        assert_eq!(code, 1);
+        assert!(err.starts_with("invalid value \"x\" for flag -timeout: parse error\n"), "{err}");
+        let (code, _, err) = run_line("catalog services -node-meta=a");
+        let why = "invalid value \"a\" for flag -node-meta: Missing \"=\" value in argument: a\n";
+        assert!(code == 1 && err.starts_with(why), "{err}");
+        let (code, _, err) = run_line("catlog nodes");
+        let why = "consul has no command \"catlog\". Did you mean \"consul catalog\"?\n";
+        assert!(code == 127 && err.ends_with(why), "{err}");
+        let (code, _, err) = run_line("kv git a");
+        let why = "consul kv has no command \"git\". Did you mean \"consul kv get\"?\n";
+        assert!(code == 1 && err.starts_with("Reads and writes") && err.ends_with(why), "{err}");
+        assert_eq!(run_line("kv").0, 1);
+    }
+
+    #[test]
+    fn error_names_an_agent_that_does_not_run() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        drop(listener);
+        let (code, _, err) = run_line(&format!("members -http-addr={address}"));
+        let url = format!("http://{address}/v1/agent/members?segment=_all");
+        let refused = format!("dial tcp {address}: connect: connection refused");
+        assert_eq!(
+            (code, err),
+            (1, format!("Error retrieving members: Get \"{url}\": {refused}\n"))
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! The table of this crate's commands, and the list of all tables.
+
+use anyhow::Result;
+use cli_base::commands::{Commands, Group, Run, plainly};
+use cli_base::console::Console;
+use cli_base::remote;
+
+use super::{cluster, completions, docker, etcd, operator, validate, version, zookeeper_import};
+
+/// The commands of this crate.
+const GROUP: Group = Group::of::<Command>();
+
+/// All commands of the program.
+pub(crate) const COMMANDS: Commands =
+    Commands(&[GROUP, cli_compose::GROUP, cli_consul::GROUP, cli_fleet::GROUP]);
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Agent(Agent),
+    /// Makes this host the first of a new cluster, or a member of an existing one.
+    #[command(subcommand)]
+    Cluster(cluster::Cluster),
+    Completions(completions::Completions),
+    /// Describes the options of the agent.
+    #[command(subcommand)]
+    Config(validate::Configs),
+    /// Names the clusters that commands work on, from a laptop or in CI.
+    ///
+    /// With ssh://USER@SERVER, commands use the admin socket of that server. The user must be root or
+    /// in the group portolan there. PORTOLAN_HOST names an address and PORTOLAN_CONTEXT a context for
+    /// one command.
+    #[command(subcommand)]
+    Context(remote::Context),
+    DialStdio(remote::DialStdio),
+    /// Shows how the containers of this host become services.
+    ///
+    /// Each published port of a container is a service. Variables or labels of the container describe
+    /// it: SERVICE_NAME=web, SERVICE_TAGS=a,b, SERVICE_CHECK_HTTP=/health, SERVICE_CHECK_TCP=1,
+    /// SERVICE_CHECK_INTERVAL=10s, SERVICE_IGNORE=1. SERVICE_80_NAME and so on are for one port. To
+    /// change them, create the container again.
+    ///
+    /// The name web.service.consul can lead to a host, where the published port counts and not the one
+    /// inside the container. "portolan catalog instances web" shows each address with its port.
+    #[command(subcommand)]
+    Docker(docker::Docker),
+    #[command(subcommand)]
+    Etcd(Box<etcd::Etcd>),
+    Keygen(validate::Keygen),
+    /// Shows and changes the servers of the cluster, and recovers a lost quorum.
+    #[command(subcommand)]
+    Operator(operator::Operator),
+    Validate(validate::Validate),
+    Version(version::Version),
+    #[command(subcommand, name = "zookeeper")]
+    ZooKeeper(Box<zookeeper_import::ZooKeeper>),
+}
+
+impl Run for Command {
+    async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        match self {
+            Self::Agent(Agent { .. }) => console.fail("agent must be the first argument"),
+            Self::Cluster(cluster) => plainly(cluster.run(console).await, console),
+            Self::Completions(completions) => completions.run(console),
+            Self::Config(config) => config.run(console),
+            Self::Context(context) => context.run(console),
+            Self::DialStdio(dial) => dial.run(console),
+            Self::Docker(docker) => docker.run(console).await,
+            Self::Etcd(etcd) => etcd.run(console).await,
+            Self::Keygen(keygen) => keygen.run(console),
+            Self::Operator(operator) => operator.run(console).await,
+            Self::Validate(validate) => validate.run(console),
+            Self::Version(version) => version.run(console),
+            Self::ZooKeeper(import) => plainly(Box::pin(import.run(console)).await, console),
+        }
+    }
+}
+
+/// Runs an agent. `agent -help` lists all options of the configuration.
+#[derive(Debug, clap::Args)]
+struct Agent {
+    #[arg(hide = true)]
+    args: Vec<String>,
+}

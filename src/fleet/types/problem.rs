@@ -1,0 +1,272 @@
+//! What can be wrong in the fleet, and the sentences in which `status` and the web interface report it.
+
+use std::fmt;
+
+use jiff::Timestamp;
+
+use crate::sample::Disk;
+use crate::summary::Trouble;
+use crate::volumes::Kind;
+
+/// Maximum number of vanished hosts that a sentence names.
+const HOSTS_MAX: usize = 10;
+
+/// Something that is wrong in the fleet now.
+///
+/// Each `why` and `error` is a text of the planner or of a host, as their records have it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the sentence of each variant explains its fields")]
+pub enum Problem {
+    /// There are projects, but no controller.
+    NoLeader,
+    /// So many hosts are gone at once that the planner moves nothing.
+    HostsVanished { hosts: Vec<String> },
+    /// The controller has failed at something, such as the copy of an image.
+    ControllerError { project: String, error: String },
+    /// A host has failed at something that concerns no single container.
+    HostError { project: String, host: String, error: String },
+    /// No host fits a container.
+    Unplaced { project: String, container: String, why: String },
+    /// A container breaks a rule of its service, and can't move.
+    Misplaced { project: String, container: String, why: String },
+    /// A container waits for its host.
+    HostDown { project: String, container: String, host: String },
+    /// A user has paused a container.
+    Paused { project: String, container: String, host: String },
+    /// A read-only path was replaced under the mount of a container.
+    PathReplaced { project: String, container: String, host: String, path: String },
+    /// A copy has run for long without listening, while other copies of its service serve.
+    NotListening { project: String, container: String, host: String },
+    /// Services wait for the data on the home host of their project.
+    HomeDown { project: String, host: String },
+    /// A container can't start, or doesn't work.
+    Container {
+        project: String,
+        container: String,
+        host: String,
+        trouble: Trouble,
+        is_out_of_memory: bool,
+    },
+    /// A service waits for a dependency or a new copy that has failed.
+    Blocked { project: String, service: String, why: String },
+    /// A service with `x-autoscale` lacks measurements.
+    Unmeasured { project: String, service: String, why: String },
+    /// A job has missed its runs.
+    JobStalled { project: String, service: String, why: String },
+    /// A host doesn't forward a published port.
+    PortClosed { project: String, service: String, host: String, why: String },
+    /// A copy doesn't listen on the port of a route.
+    RouteRefused { project: String, url: String, container: String, host: String, port: u16 },
+    /// A file system with the data of Docker or of the agent has next to no room.
+    DiskFull { host: String, disk: Disk },
+    /// Containers are stopped for a move, a backup or a restore.
+    VolumesHeld { volumes: String, kind: Kind },
+    /// Another host than that of a volume has one with the same name, which no service uses.
+    VolumeTwin { project: String, volume: String, host: String, twin_host: String },
+    /// A job for backups has failed, or else is late.
+    Backup { job: String, failure: Option<String> },
+    /// A webhook doesn't accept alerts.
+    Webhook { name: String, why: String },
+    /// Something is wrong with a route.
+    Ingress(IngressProblem),
+}
+
+/// Something that is wrong with an entry host, a host name or its certificate. Times are seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the sentence of each variant explains its fields")]
+pub enum IngressProblem {
+    /// An entry host has no lease.
+    EntryDown { host: String },
+    /// An entry host reports that it can't serve.
+    EntryFails { host: String, why: String },
+    /// An entry host is still preparing a route.
+    EntryStarts { host: String },
+    /// An entry host runs a release without the options that it should carry out.
+    EntryOutdated { host: String },
+    /// A server runs such a release.
+    ServersOutdated,
+    /// No host serves a name.
+    NoEntry { name: String },
+    /// Two services claim one route.
+    Duplicate { url: String, project: String, service: String },
+    /// The probe of a name has found something wrong.
+    Probe { finding: String },
+    /// A certificate is near its end, or past it.
+    CertificateEnds { name: String, at: u64, has_ended: bool, is_own: bool },
+    /// The authority has refused an order.
+    OrderFailed { name: String, next_at: u64, error: String },
+    /// An order waits for the authority's limits.
+    OrderWaits { name: String },
+}
+
+impl Problem {
+    /// The project whose page has the details.
+    pub fn project(&self) -> Option<&str> {
+        match self {
+            Self::ControllerError { project, .. }
+            | Self::HostError { project, .. }
+            | Self::Unplaced { project, .. }
+            | Self::Misplaced { project, .. }
+            | Self::HostDown { project, .. }
+            | Self::Paused { project, .. }
+            | Self::PathReplaced { project, .. }
+            | Self::NotListening { project, .. }
+            | Self::HomeDown { project, .. }
+            | Self::Container { project, .. }
+            | Self::Blocked { project, .. }
+            | Self::Unmeasured { project, .. }
+            | Self::JobStalled { project, .. }
+            | Self::VolumeTwin { project, .. }
+            | Self::RouteRefused { project, .. }
+            | Self::PortClosed { project, .. } => Some(project),
+            Self::NoLeader
+            | Self::HostsVanished { .. }
+            | Self::DiskFull { .. }
+            | Self::VolumesHeld { .. }
+            | Self::Backup { .. }
+            | Self::Webhook { .. }
+            | Self::Ingress(_) => None,
+        }
+    }
+
+    /// The container that fails, if this is the problem of one.
+    pub fn failing_container(&self) -> Option<&str> {
+        match self {
+            Self::HostDown { container, .. } | Self::Container { container, .. } => Some(container),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    #[expect(clippy::too_many_lines, reason = "it has the sentence of each problem")]
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoLeader => {
+                f.write_str("no server leads the scheduler; the servers' logs say why")
+            }
+            Self::HostsVanished { hosts } => write!(
+                f,
+                "{} hosts have vanished together, so no container moves: {}. If a host is gone for \
+                 long, \"portolan node drain HOST\" moves its containers",
+                hosts.len(),
+                hosts[..hosts.len().min(HOSTS_MAX)].join(", ")
+            ),
+            Self::ControllerError { error, .. } => f.write_str(error),
+            Self::HostError { project, host, error } => write!(f, "{project} on {host}: {error}"),
+            Self::Unplaced { container, why, .. } => write!(f, "{container} has no place: {why}"),
+            Self::Misplaced { container, why, .. } => write!(f, "{container} is misplaced: {why}"),
+            Self::HostDown { container, host, .. } => {
+                write!(f, "{container} waits for its host {host}")
+            }
+            Self::Paused { container, host, .. } => {
+                write!(
+                    f,
+                    "{container} on {host} is paused; \"portolan compose unpause\" continues it"
+                )
+            }
+            Self::PathReplaced { container, host, path, .. } => write!(
+                f,
+                "{container} on {host} still has the old {path}, which was replaced; \
+                 \"portolan compose up\" or \"restart\" gives it the new one"
+            ),
+            Self::NotListening { container, host, .. } => write!(
+                f,
+                "{container} on {host} doesn't listen, so only the other copies get requests; \
+                 \"portolan compose logs\" may say why"
+            ),
+            Self::HomeDown { project, host } => write!(
+                f,
+                "{host}, the home host of {project}, is down. If it is gone for good, \
+                 \"portolan compose home HOST\" gives the project another one. With x-backup, \
+                 run \"portolan node rm -restore {host}\" instead"
+            ),
+            Self::Container { container, host, trouble, is_out_of_memory, .. } => {
+                let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;
+                let cause = if is_cause { ": it runs out of memory" } else { "" };
+                write!(f, "{container} on {host} {trouble}{cause}")
+            }
+            Self::Blocked { project, service, why } => {
+                write!(f, "{service} of {project} can't go on: {why}")
+            }
+            Self::Unmeasured { project, service, why } => {
+                write!(f, "{service} of {project} can't scale by its load: {why}")
+            }
+            Self::JobStalled { project, service, why } => {
+                write!(f, "{service} of {project} has had {why}")
+            }
+            Self::PortClosed { project, service, host, why } => {
+                write!(f, "{service} of {project} is not published on {host}: {why}")
+            }
+            Self::RouteRefused { url, container, host, port, .. } => {
+                write!(
+                    f,
+                    "{url} doesn't answer: {container} on {host} doesn't listen on port {port}"
+                )
+            }
+            Self::DiskFull { host, disk } => {
+                let (path, percent, left) = (&disk.path, disk.percent(), disk.free >> 20);
+                write!(
+                    f,
+                    "the disk with {path} on {host} is {percent} % full, and has {left} MiB left"
+                )
+            }
+            Self::VolumesHeld { volumes, kind } => {
+                write!(f, "the users of volume {volumes} are stopped for its {kind}")
+            }
+            Self::VolumeTwin { volume, host, twin_host, .. } => write!(
+                f,
+                "the data of volume {volume} is on {host}, but {twin_host} has another volume with \
+                 that name, which may be empty. A script on {twin_host} gets that one; \
+                 \"portolan volume rm -host {twin_host} {volume}\" deletes it"
+            ),
+            Self::Backup { job, failure: Some(why) } => write!(f, "{job} has failed: {why}"),
+            Self::Backup { job, failure: None } => write!(f, "{job} is late"),
+            Self::Webhook { name, why } => write!(f, "the webhook {name} gets no alerts: {why}"),
+            Self::Ingress(problem) => problem.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for IngressProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::EntryDown { host } => write!(f, "the entry host {host} is down, or its agent is"),
+            Self::EntryFails { host, why } => write!(f, "the entry host {host} {why}"),
+            Self::EntryStarts { host } => write!(f, "the entry host {host} doesn't serve it yet"),
+            Self::EntryOutdated { host } => write!(
+                f,
+                "the entry host {host} runs a release without options of routes and trusted proxies; upgrade it"
+            ),
+            Self::ServersOutdated => f.write_str(
+                "these options of the ingress need a later release on all servers; finish the upgrade first",
+            ),
+            Self::NoEntry { name } => write!(
+                f,
+                "{name} has no entry host; choose one with \"portolan node label HOST ingress=yes\""
+            ),
+            Self::Duplicate { url, project, service } => {
+                write!(f, "{url} doesn't lead to {service} of {project}: another service has it")
+            }
+            Self::Probe { finding } => f.write_str(finding),
+            Self::CertificateEnds { name, at, has_ended, is_own } => {
+                let verb = if *has_ended { "has ended" } else { "ends" };
+                let cure = if *is_own { "; run \"compose up\" with a new one" } else { "" };
+                write!(f, "the certificate of {name} {verb} at {}{cure}", date(*at))
+            }
+            Self::OrderFailed { name, next_at, error } => {
+                let next = date(*next_at);
+                write!(f, "the order for {name} has failed, and is repeated at {next}: {error}")
+            }
+            Self::OrderWaits { name } => {
+                write!(f, "the order for {name} waits, to stay below the authority's limits")
+            }
+        }
+    }
+}
+
+/// A time in seconds since 1970, as sentences have it.
+pub fn date(seconds: u64) -> String {
+    let time = Timestamp::from_second(i64::try_from(seconds).unwrap_or_default());
+    time.unwrap_or_default().strftime("%Y-%m-%d %H:%M UTC").to_string()
+}

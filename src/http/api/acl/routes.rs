@@ -1,0 +1,126 @@
+//! The rows of the table of routes for access control.
+
+use axum::http::Method;
+
+use super::{agent, records};
+use crate::caller::Right;
+use crate::routes::Handler::{Async, Immediate};
+use crate::routes::{Handler, LIKEWISE, Route};
+use crate::unsupported;
+
+const GET: Method = Method::GET;
+const PUT: Method = Method::PUT;
+const POST: Method = Method::POST;
+const DELETE: Method = Method::DELETE;
+
+const NO_LOGIN: Handler = Immediate(unsupported::login);
+const NO_LEGACY: Handler = Immediate(unsupported::legacy_tokens);
+
+const fn acl(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
+    Route { method, path, run, right: Right::Records, text }
+}
+
+pub(crate) static ACL_ROUTES: &[Route] = &[
+    acl(
+        PUT,
+        "/v1/acl/bootstrap",
+        Async(|call| Box::pin(records::bootstrap(call))),
+        "makes the first token",
+    ),
+    acl(POST, "/v1/acl/login", NO_LOGIN, "says that there is no login"),
+    acl(POST, "/v1/acl/logout", NO_LOGIN, LIKEWISE),
+    acl(
+        GET,
+        "/v1/acl/replication",
+        Async(|call| Box::pin(agent::replication(call))),
+        "how tokens are copied from the primary datacenter",
+    ),
+    acl(GET, "/v1/acl/tokens", Async(|call| Box::pin(records::tokens(call))), "all tokens"),
+    acl(PUT, "/v1/acl/token", Async(|call| Box::pin(records::put_token(call))), "a new token"),
+    acl(
+        GET,
+        "/v1/acl/token/self",
+        Async(|call| Box::pin(records::own_token(call))),
+        "the token of the request",
+    ),
+    acl(GET, "/v1/acl/token/", Async(|call| Box::pin(records::token(call))), "a token"),
+    acl(
+        PUT,
+        "/v1/acl/token/",
+        Async(|call| Box::pin(records::put_token(call))),
+        "changes or clones a token",
+    ),
+    acl(
+        DELETE,
+        "/v1/acl/token/",
+        Async(|call| Box::pin(records::delete_token(call))),
+        "removes a token",
+    ),
+    acl(GET, "/v1/acl/policies", Async(|call| Box::pin(records::policies(call))), "all policies"),
+    acl(PUT, "/v1/acl/policy", Async(|call| Box::pin(records::put_policy(call))), "a new policy"),
+    acl(GET, "/v1/acl/policy/", Async(|call| Box::pin(records::policy(call))), "a policy"),
+    acl(
+        PUT,
+        "/v1/acl/policy/",
+        Async(|call| Box::pin(records::put_policy(call))),
+        "changes a policy",
+    ),
+    acl(
+        DELETE,
+        "/v1/acl/policy/",
+        Async(|call| Box::pin(records::delete_policy(call))),
+        "removes a policy",
+    ),
+    acl(
+        GET,
+        "/v1/acl/policy/name/",
+        Async(|call| Box::pin(records::policy(call))),
+        "a policy by its name",
+    ),
+    acl(GET, "/v1/acl/roles", Async(|call| Box::pin(records::roles(call))), "all roles"),
+    acl(PUT, "/v1/acl/role", Async(|call| Box::pin(records::put_role(call))), "a new role"),
+    acl(GET, "/v1/acl/role/", Async(|call| Box::pin(records::role(call))), "a role"),
+    acl(PUT, "/v1/acl/role/", Async(|call| Box::pin(records::put_role(call))), "changes a role"),
+    acl(
+        DELETE,
+        "/v1/acl/role/",
+        Async(|call| Box::pin(records::delete_role(call))),
+        "removes a role",
+    ),
+    acl(
+        GET,
+        "/v1/acl/role/name/",
+        Async(|call| Box::pin(records::role(call))),
+        "a role by its name",
+    ),
+    acl(GET, "/v1/acl/auth-methods", Immediate(unsupported::empty_list), "an empty list"),
+    acl(PUT, "/v1/acl/auth-method", NO_LOGIN, "says that there is no login"),
+    acl(GET, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
+    acl(PUT, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
+    acl(DELETE, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
+    acl(GET, "/v1/acl/binding-rules", Immediate(unsupported::empty_list), "an empty list"),
+    acl(PUT, "/v1/acl/binding-rule", NO_LOGIN, "says that there is no login"),
+    acl(GET, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
+    acl(PUT, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
+    acl(DELETE, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
+    acl(POST, "/v1/acl/rules/translate", NO_LEGACY, "says that there are no legacy tokens"),
+    acl(GET, "/v1/acl/rules/translate/", NO_LEGACY, LIKEWISE),
+    acl(PUT, "/v1/acl/create", NO_LEGACY, LIKEWISE),
+    acl(PUT, "/v1/acl/update", NO_LEGACY, LIKEWISE),
+    acl(PUT, "/v1/acl/destroy/", NO_LEGACY, LIKEWISE),
+    acl(GET, "/v1/acl/info/", NO_LEGACY, LIKEWISE),
+    acl(PUT, "/v1/acl/clone/", NO_LEGACY, LIKEWISE),
+    acl(GET, "/v1/acl/list", NO_LEGACY, LIKEWISE),
+    acl(
+        POST,
+        "/v1/internal/acl/authorize",
+        Async(|call| Box::pin(agent::authorize(call))),
+        "what the token of the request may do",
+    ),
+    acl(
+        PUT,
+        "/v1/agent/token/",
+        Async(|call| Box::pin(agent::set_token(call))),
+        "sets one of this agent's tokens",
+    ),
+];

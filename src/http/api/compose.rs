@@ -1,0 +1,261 @@
+//! The routes with which an administrator runs Compose projects. [`fleet_types::api`] describes them.
+
+use std::time::Duration;
+
+use acl::Level;
+use axum::http::StatusCode;
+use controller::{Admin, AdminError};
+use engines::logs::SavedLogs;
+use engines::volumes::VolumeError;
+use fleet_types::api::Manner;
+use fleet_types::overview::Focus;
+use fleet_types::saved_logs::LogQuery;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use super::call::{Call, Outcome};
+use super::error::Failure;
+use super::load::offload;
+
+/// Maximum length of a deployment with all its files and secrets, in bytes.
+const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum number of saved logs that a page gets from one host, and how long that may take.
+const SAVED_LOGS_MAX: usize = 20;
+const SAVED_LOGS_WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// `GET /v1/internal/compose/projects`.
+pub(super) async fn projects(call: Call) -> Outcome {
+    let (mut all, scope) = (admin(&call)?.projects().await?, call.scope());
+    all.retain(|view| scope.as_ref().is_none_or(|scope| scope.0.contains_key(&view.name)));
+    Ok(call.json(&all))
+}
+
+/// `GET /v1/internal/compose/summary`.
+pub(super) async fn summary(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.summary().await?))
+}
+
+/// `GET /v1/internal/compose/project/<name>`.
+pub(super) async fn project(mut call: Call) -> Outcome {
+    call.require_project(&call.rest, Level::Read)?;
+    let after = number(&call, "index")?;
+    if after.is_some() {
+        call.permit = None; // it waits most of the time
+    }
+    Ok(call.json(&admin(&call)?.project(call.required("Missing project name")?, after).await?))
+}
+
+/// `PUT /v1/internal/compose/project/<name>`.
+pub(super) async fn change(mut call: Call) -> Outcome {
+    call.require_project(&call.rest, Level::Write)?;
+    let admin = admin(&call)?.clone();
+    let manner =
+        Manner { is_dry_run: call.params.has("dry-run"), timeout: number(&call, "timeout")? };
+    let change = body(&mut call).await?;
+    let name = call.required("Missing project name")?;
+    if !manner.is_dry_run {
+        admin.refresh_files_for(name, &change).await?;
+    }
+    if call.scope().is_some() {
+        return Ok(call.json(&admin.change_confined(name, change, manner).await?));
+    }
+    if let Some(backups) = call.common.guards.backups.as_ref().filter(|_| !manner.is_dry_run) {
+        backups.prepare_for(&change).await?;
+    }
+    Ok(call.json(&admin.change(name, &change, manner).await?))
+}
+
+/// `PUT /v1/internal/compose/files/<name>`.
+pub(super) async fn refresh_files(call: Call) -> Outcome {
+    let (name, host) = (call.required("Missing project name")?, call.params.get("host"));
+    call.require_project(name, Level::Write)?;
+    admin(&call)?.refresh_files(name, host).await?;
+    Ok(call.json(&true))
+}
+
+/// `GET /v1/internal/compose/use`.
+pub(super) async fn usage(call: Call) -> Outcome {
+    let wanted = call.params.get("project");
+    wanted.map_or(Ok(()), |name| call.require_project(name, Level::Read))?;
+    Ok(call.json(&admin(&call)?.usage(|project| Some(project) == wanted).await?))
+}
+
+/// `GET /v1/internal/compose/glance/<what>`.
+pub(super) async fn overview(call: Call) -> Outcome {
+    admin(&call)?;
+    if call.rest == "logs" {
+        return Box::pin(saved_logs(call)).await;
+    }
+    let none = || Failure::new(StatusCode::NOT_FOUND, "There is no such glance");
+    let mirror = call.common.guards.mirror.as_ref().ok_or_else(none)?;
+    let text = |name| call.params.get(name).unwrap_or_default().to_owned();
+    let focus = Focus {
+        project: text("project"),
+        service: text("service"),
+        host: text("host"),
+        container: text("container"),
+        search: text("search").to_lowercase(),
+        page: number(&call, "page")?.unwrap_or_default(),
+    };
+    match call.rest.as_str() {
+        "fleet" => {}
+        "project" | "differences" => call.require_project(&focus.project, Level::Read)?,
+        _ => call.require_all_projects()?,
+    }
+    offload::costly().await; // each answer looks at all containers or hosts
+    Ok(match call.rest.as_str() {
+        "fleet" => match (mirror.fleet().await?, call.scope()) {
+            (all, Some(scope)) => call.json(&scope.overview(all)),
+            (all, None) => call.json(&all),
+        },
+        "project" => call.json(&mirror.project(&focus).await?),
+        "differences" => {
+            let version = number(&call, "version")?.unwrap_or_default();
+            call.json(&mirror.differences(&focus.project, version).await?)
+        }
+        "hosts" => call.json(&mirror.hosts().await?),
+        "host" => call.json(&mirror.host(&focus).await?),
+        "volumes" => call.json(&mirror.volumes().await?),
+        "ingress" => call.json(&mirror.ingress().await?),
+        _ => return Err(none()),
+    })
+}
+
+/// `GET /v1/internal/compose/glance/logs`.
+async fn saved_logs(mut call: Call) -> Outcome {
+    call.permit = None; // it waits for another host
+    let failed = |why: String| Failure::new(StatusCode::BAD_GATEWAY, why);
+    let engines = admin(&call)?.engines.clone();
+    let engines = engines.ok_or_else(|| failed("this server reaches no host".to_owned()))?;
+    let host = call.params.get("host").unwrap_or_default();
+    let query: LogQuery = serde_json::from_str(call.params.get("query").unwrap_or_default())
+        .map_err(Failure::decode)?;
+    let query = LogQuery { containers: Some(SAVED_LOGS_MAX), ..query };
+    if let Some(scope) = call.scope()
+        && !admin(&call)?.has_logs(&scope, &query.log_id).await?
+    {
+        call.require_all_projects()?;
+    }
+    let reading = async {
+        let mut answers = SavedLogs::open(&*engines, host, &query).await?;
+        let mut logs = Vec::new();
+        while logs.len() < SAVED_LOGS_MAX {
+            let Some(log) = answers.receive().await? else { break };
+            logs.push(log);
+        }
+        Ok::<_, VolumeError>(logs)
+    };
+    let read = timeout(SAVED_LOGS_WAIT_MAX, reading).await;
+    let read = read.map_err(|_late| failed("there is no answer".to_owned()))?;
+    Ok(call.json(&read.map_err(|error| failed(error.to_string()))?))
+}
+
+/// `GET /v1/internal/compose/hosts`.
+pub(super) async fn hosts(call: Call) -> Outcome {
+    Ok(match (admin(&call)?.fleet().await?, call.scope()) {
+        (all, Some(scope)) => call.json(&scope.fleet(all)),
+        (all, None) => call.json(&all),
+    })
+}
+
+/// `PUT /v1/internal/compose/host/<name>`.
+pub(super) async fn change_host(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_host(call.required("Missing node name")?, &change).await?))
+}
+
+/// `GET /v1/internal/compose/options`.
+pub(super) async fn options(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.options(None).await?))
+}
+
+/// `PUT /v1/internal/compose/options`.
+pub(super) async fn change_options(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let options = body(&mut call).await?;
+    Ok(call.json(&admin.options(Some(options)).await?))
+}
+
+/// `GET /v1/internal/compose/ingress`.
+pub(super) async fn ingress(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.ingress().await?))
+}
+
+/// `PUT /v1/internal/compose/ingress`.
+pub(super) async fn change_ingress(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_ingress(&change).await?))
+}
+
+/// `GET /v1/internal/compose/volumes`.
+pub(super) async fn volumes(call: Call) -> Outcome {
+    if call.params.has("transfers") {
+        return Ok(call.json(&admin(&call)?.transfers().await?));
+    }
+    Ok(call.json(&admin(&call)?.volumes().await?))
+}
+
+/// `PUT /v1/internal/compose/volumes`.
+pub(super) async fn change_volumes(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_volumes(&change).await?))
+}
+
+/// `PUT /v1/internal/compose/backups`. All arguments are in the body, which no log shows.
+pub(super) async fn backups(mut call: Call) -> Outcome {
+    admin(&call)?;
+    let backups = call
+        .common
+        .guards
+        .backups
+        .clone()
+        .ok_or_else(|| Failure::internal("This server has no backups"))?;
+    let command = body(&mut call).await?;
+    call.permit = None; // it waits most of the time
+    Ok(call.json(&backups.command(command).await?))
+}
+
+/// `GET /v1/internal/compose/alerts`.
+pub(super) async fn alerts(call: Call) -> Outcome {
+    Ok(call.json(&admin(&call)?.alerts().await?))
+}
+
+/// `PUT /v1/internal/compose/alerts`. All arguments are in the body, which no log shows.
+pub(super) async fn change_alerts(mut call: Call) -> Outcome {
+    let admin = admin(&call)?.clone();
+    let change = body(&mut call).await?;
+    Ok(call.json(&admin.change_alerts(&change, &call.options.datacenter).await?))
+}
+
+pub(super) fn admin(call: &Call) -> Result<&Admin, Failure> {
+    let guards = &call.common.guards;
+    let may_deploy =
+        guards.replica.as_ref().is_some_and(server::replica::Replica::is_secure) || guards.is_dev;
+    let why = "Compose projects need a secure cluster; \"portolan secure\" converts this one";
+    let admin = guards.scheduler.as_ref().filter(|_| may_deploy);
+    admin.ok_or_else(|| Failure::new(StatusCode::CONFLICT, why))
+}
+
+fn number<T: std::str::FromStr>(call: &Call, name: &str) -> Result<Option<T>, Failure> {
+    let parse = |text: &str| text.parse().map_err(|_error| Failure::bad(format!("Invalid {name}")));
+    call.params.get(name).map(parse).transpose()
+}
+
+async fn body<T: DeserializeOwned + Send + 'static>(call: &mut Call) -> Result<T, Failure> {
+    let body = call.body(BODY_BYTES_MAX, "limits").await?;
+    offload::run(&call.quota, move || serde_json::from_slice(&body)).await?.map_err(Failure::decode)
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Unavailable(error) => error.into(),
+            AdminError::NotFound(why) => Self::new(StatusCode::NOT_FOUND, why),
+            AdminError::Forbidden(_) => Self::new(StatusCode::FORBIDDEN, error.to_string()),
+            AdminError::Refused(why) => Self::new(StatusCode::CONFLICT, why),
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The encryption of the containers' traffic. Consul has no such endpoints.
+
+use access::Stage;
+use access::manage::ManageError;
+use base::model::{Member, MemberStatus};
+use overlay::{ENCRYPTING_FORMAT, NETWORKS_TAG};
+
+use super::networks::failure;
+use crate::call::{Call, Outcome};
+use crate::error::Failure;
+
+/// `GET /v1/internal/network-encryption`.
+pub(crate) async fn is_encrypted(call: Call) -> Outcome {
+    Ok(call.json(&call.backends.networks.is_encrypted().await.map_err(failure)?))
+}
+
+/// `PUT /v1/internal/secure-traffic` goes one stage towards the encryption, and `DELETE` one away from it.
+pub(crate) async fn switch_traffic(call: Call, to_on: bool) -> Outcome {
+    if to_on {
+        // Otherwise any member could replace the keys of the others.
+        if call.common.guards.fleet()?.nodes().await.stage != Stage::Secure {
+            return Err(ManageError::NotSecure.into());
+        }
+        if let Some(old) = call.backends.gossip.members().iter().find(|member| is_too_old(member)) {
+            return Err(Failure::bad(format!("{} runs an older version; upgrade it", old.name)));
+        }
+    }
+    Ok(call.json(&call.backends.networks.switch_traffic(to_on).await.map_err(failure)?))
+}
+
+/// A member that has failed may come back.
+fn is_too_old(member: &Member) -> bool {
+    let format = member.tags.get(NETWORKS_TAG).and_then(|format| format.parse().ok());
+    member.status != MemberStatus::Left && format < Some(ENCRYPTING_FORMAT)
+}

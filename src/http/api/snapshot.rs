@@ -1,0 +1,276 @@
+//! `/v1/snapshot`: saves the whole state of the cluster as an archive, and restores it.
+//! In a secure cluster, only the admin socket of a server saves and restores more than Consul's data.
+//! Source: Consul HTTP API, "Snapshots".
+
+use std::sync::Arc;
+
+use access::Stage;
+use base::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
+use base::model::{
+    ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, Command, KvEntry, Query, RESERVED_PREFIX, Read,
+    Unavailable,
+};
+use gossip::Gossip;
+use server::replica::Replica;
+use snapshot::{Peers, SPACE_BYTES_MAX, SavedSpace, Unpacked, files_in_use};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
+use super::error::Failure;
+use super::load::offload;
+use super::params::ReadPlan;
+use super::snapshot_spaces::{RestoredSpaces, without_spaces};
+
+/// The header that names the records of Consul's snapshot that were not imported. This header is an
+/// extension of Consul's API.
+const NOT_IMPORTED: &str = "x-portolan-not-imported";
+
+/// The warning for a caller that is no administrator of a secure cluster.
+const ONLY_CONSULS_DATA: &str = "This covers only Consul's data, without the networks, the tokens and the \
+    identities of hosts. For all data, run the command with sudo on a server";
+
+/// The same for a token that may write all tokens, at a server.
+const WITH_TOKENS: &str = "This covers only Consul's data and the tokens, without projects, networks and the \
+    identities of hosts. For all data, run the command with sudo on a server";
+
+/// The warning for a backup with tokens that the caller may not restore.
+const WITHOUT_TOKENS: &str = "The tokens, policies and roles were left out. To take them too, run the \
+    command with sudo on a server";
+
+/// The warning for a snapshot of another datacenter.
+const OVER_A_LINK: &str = "In another datacenter this covers only Consul's data, without tokens, projects, \
+    networks and the data of etcd's API or ZooKeeper's. For all data, run the command with sudo on a server there";
+
+/// The permits for the archive of this request.
+fn archives(call: &Call) -> &Arc<Semaphore> {
+    if call.is_remote() { &call.common.remote_archives } else { &call.common.archives }
+}
+
+/// Waits until this request may hold an archive in memory. The number of archives is limited, and
+/// after [`ARCHIVE_WAIT_MAX`] the client gets a 429.
+async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Unavailable> {
+    let permit = tokio::time::timeout(ARCHIVE_WAIT_MAX, Arc::clone(archives).acquire_owned()).await;
+    let full = || Unavailable::TooMany("snapshots".to_owned());
+    permit.map_err(|_elapsed| full())?.map_err(|_closed| full())
+}
+
+/// `GET /v1/snapshot`: the current state as an archive.
+pub(super) async fn save(call: Call) -> Outcome {
+    let plan = call.read_plan(Discovery::No)?;
+    let _permit = archive_permit(archives(&call)).await?;
+    let options = plan.options.without_wait();
+    offload::costly().await; // copies and compresses the whole state
+    let plan = ReadPlan { options, ..plan };
+    let replica = admin(&call).filter(|replica| replica.is_secure());
+    let read = if let Some(replica) = replica {
+        // Any read waits until this server is as fresh as the client wants.
+        let fresh = call.read(Query::Autopilot, &plan).await?;
+        let (backup, index) = replica.full_backup();
+        Read { answer: Arc::new(Answer::Backup(Box::new(backup))), index, ..fresh }
+    } else {
+        let mut read = call.read(Query::Backup, &plan).await?;
+        if !may_move_tokens(&call)
+            && let Answer::Backup(backup) = Arc::make_mut(&mut read.answer)
+        {
+            backup.remove_tokens();
+            if call.is_remote() {
+                backup.remove_reserved();
+            }
+            if let Some(replica) = keeper_of_tokens(&call) {
+                let all = replica.full_backup().0.kv.into_iter();
+                // Reserved keys come first in the order of keys.
+                backup.kv.splice(..0, all.filter(|entry| entry.key.starts_with(ACL_PREFIX)));
+            }
+        }
+        read
+    };
+    let status = call.client().status().await?;
+    let peers = Peers {
+        servers: status.servers,
+        term: status.term,
+        index: read.index.0,
+        seconds: base::time::wall_seconds(),
+    };
+    let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
+    let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
+    let local =
+        call.common.guards.replica.as_ref().filter(|_| spaces.is_none() && !call.is_remote());
+    let left_out = local.and_then(|replica| without_spaces(&files_in_use(replica)));
+    let body = snapshot::pack(backup, spaces.unwrap_or_default(), &peers, offload::pause).into();
+    let (kind, memory) =
+        (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
+    let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
+    Ok(with_warnings(output, [is_limited(&call).then(|| limits_of(&call)), left_out.as_deref()]))
+}
+
+/// Clients show one header, so the warnings share it.
+fn with_warnings(output: Output, warnings: [Option<&str>; 2]) -> Output {
+    let text = warnings.into_iter().flatten().collect::<Vec<_>>().join(". ");
+    if text.is_empty() { output } else { output.warning(&text) }
+}
+
+/// The replica, if the caller is no administrator of a secure cluster, but has a token that may write all tokens.
+/// The route has checked that. A token that other datacenters know must not reach those that deploy.
+fn keeper_of_tokens(call: &Call) -> Option<&Replica> {
+    let has_all = call.rights.as_ref().is_some_and(|rights| !rights.is_confined());
+    call.common.guards.replica.as_ref().filter(|_| has_all && is_limited(call))
+}
+
+/// The warning for a caller that is no administrator. Consul's clients don't show it, so the log has it too.
+fn limits_of(call: &Call) -> &'static str {
+    if call.is_remote() {
+        return OVER_A_LINK;
+    }
+    if keeper_of_tokens(call).is_some() {
+        return WITH_TOKENS;
+    }
+    if call.rights.as_ref().is_some_and(|rights| rights.is_confined()) {
+        tracing::warn!(
+            "this snapshot has no tokens; with several datacenters, use a token made with sudo and -local"
+        );
+    } else if call.rights.is_some() {
+        tracing::warn!("a snapshot through an agent has no tokens; ask a server for it");
+    }
+    ONLY_CONSULS_DATA
+}
+
+/// The replica, if the caller administers the whole cluster.
+fn admin(call: &Call) -> Option<&Replica> {
+    call.common.guards.fleet().ok().filter(|_| call.is_admin())
+}
+
+/// Whether the caller's right to all tokens was checked.
+fn may_move_tokens(call: &Call) -> bool {
+    admin(call).is_some()
+        || (call.common.guards.acl.as_ref().is_some_and(|acl| acl.mode().is_on)
+            && !is_limited(call))
+}
+
+/// Takes the tokens out of a backup that has no other reserved keys, such as a snapshot of Consul. Restoring it
+/// as a whole would remove the projects and networks of a secure cluster.
+fn lone_tokens(backup: &mut Backup) -> Vec<KvEntry> {
+    let mut reserved = backup.kv.iter().filter(|entry| entry.key.starts_with(RESERVED_PREFIX));
+    if !reserved.all(|entry| entry.key.starts_with(ACL_PREFIX)) {
+        return Vec::new();
+    }
+    backup.kv.extract_if(.., |entry| entry.key.starts_with(ACL_PREFIX)).collect()
+}
+
+/// Whether the cluster is another datacenter, or is secure and the caller is no administrator of it.
+fn is_limited(call: &Call) -> bool {
+    if call.is_remote() {
+        return true;
+    }
+    let guards = &call.common.guards;
+    admin(call).is_none() && guards.identity.as_ref().is_some_and(|it| it.stage() != Stage::Open)
+}
+
+/// `PUT /v1/snapshot`: replaces the whole state with the state in an archive that Portolan or
+/// Consul saved. If some of Consul's records can't be imported, a header and the log name them.
+pub(super) async fn restore(mut call: Call) -> Outcome {
+    if call.params.has("stale") {
+        return Err(Failure::internal("stale not allowed for restore"));
+    }
+    require_remote_right(&call).await?;
+    let more_max = admin(&call).map_or(0, |_| SPACE_BYTES_MAX);
+    let body = call.body(ARCHIVE_BYTES_MAX.max(more_max), "limits").await?;
+    let _permit = archive_permit(archives(&call)).await?;
+    let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
+    let (keeper, limits) = (keeper_of_tokens(&call).cloned(), limits_of(&call));
+    let (may_move_tokens, has_keeper) = (may_move_tokens(&call), keeper.is_some());
+    let read = offload::run(&call.quota, move || {
+        let Unpacked { mut backup, left_out, spaces } =
+            snapshot::unpack(&body, more_max, offload::pause)
+                .map_err(|why| Failure::internal(why.to_string()))?;
+        let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
+        let is_token = |entry: &mut KvEntry| has_keeper && entry.key.starts_with(ACL_PREFIX);
+        let mut tokens: Vec<_> = backup.kv.extract_if(.., is_token).collect();
+        let lacks_tokens = !may_move_tokens && backup.has_keys_under(ACL_PREFIX);
+        if lacks_tokens {
+            backup.remove_tokens();
+        }
+        if replica.as_ref().is_some_and(Replica::is_secure) {
+            tokens = lone_tokens(&mut backup);
+        }
+        let is_all = replica.as_ref().map(|it| it.prepare_restore(&mut backup)).transpose()?;
+        if is_limited || is_cut {
+            backup.remove_reserved();
+        } else if is_all.is_none() {
+            backup.remove_identities();
+            backup.remove_deployments();
+        }
+        let warning =
+            (is_limited || is_cut).then_some(limits).or(lacks_tokens.then_some(WITHOUT_TOKENS));
+        Ok::<_, Failure>((
+            backup.parts(BACKUP_PART_BYTES),
+            spaces,
+            tokens,
+            left_out,
+            is_all == Some(true),
+            warning,
+        ))
+    });
+    let (parts, spaces, tokens, left_out, is_all, warning) = read.await??;
+    // The keyspaces come first, because the rest may replace the identity of this server.
+    let spaces = RestoredSpaces::restore(spaces, admin(&call)).await?;
+    // Another datacenter notifies its agents itself.
+    let sync_agents = (!call.is_remote()).then(|| SyncAgentsOnDrop(&call.backends.gossip));
+    let client = call.client();
+    let written =
+        if is_all { client.restore_all(parts).await } else { client.restore(parts).await };
+    let written = written.map_err(|why| spaces.failure(why))?;
+    if let Some(replica) = admin(&call).or(keeper.as_ref()).filter(|_| !tokens.is_empty()) {
+        replica.import_tokens(&tokens).await?;
+    }
+    drop(sync_agents);
+    let output = Output::empty().written(written.index);
+    let output = with_warnings(output, [warning, spaces.warning.as_deref()]);
+    if left_out.is_empty() {
+        return Ok(output);
+    }
+    let left_out = left_out.to_string();
+    tracing::warn!(not_imported = left_out, "some records of the snapshot were not imported");
+    Ok(output.header(NOT_IMPORTED, &left_out))
+}
+
+/// Asks the other datacenter whether the caller may restore, because anybody could otherwise make this agent unpack
+/// an archive. No restore has that many parts, so the command changes nothing.
+async fn require_remote_right(call: &Call) -> Result<(), Unavailable> {
+    if call.is_remote() {
+        call.client().write(Command::RestoreParts { id: 0, parts: u32::MAX }).await?;
+    }
+    Ok(())
+}
+
+/// When dropped, makes all agents sync their local registrations to the catalog, because the
+/// registrations may have changed after the snapshot was saved. The agents are notified on drop, so
+/// that they also sync if the outcome of the restore is unknown or the client has disconnected.
+struct SyncAgentsOnDrop<'a>(&'a Gossip);
+
+impl Drop for SyncAgentsOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.fire(agent::restore_event());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::limits::ARCHIVES_MAX;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_number_of_archives_in_memory_is_limited() {
+        let archives = Arc::new(Semaphore::new(ARCHIVES_MAX));
+        let mut held = Vec::new();
+        for _ in 0..ARCHIVES_MAX {
+            held.push(archive_permit(&archives).await.unwrap());
+        }
+        assert_eq!(
+            archive_permit(&archives).await.unwrap_err(),
+            Unavailable::TooMany("snapshots".into())
+        );
+        held.pop();
+        assert!(archive_permit(&archives).await.is_ok());
+    }
+}

@@ -1,0 +1,75 @@
+//! The part of `/v1/snapshot` that restores the keyspaces of etcd and ZooKeeper. Only an administrator's snapshot
+//! has them, because Consul's tokens give no rights there.
+
+use server::replica::Replica;
+use snapshot::{SpaceFile, ZOOKEEPER_FILE, files_in_use};
+
+use super::error::Failure;
+
+/// The warning for a caller that is no administrator, if there are such files.
+pub(super) fn without_spaces(files: &[&str]) -> Option<String> {
+    let owners = owners(files)?;
+    Some(format!(
+        "The data of {owners} was left out. To include it, run the command with sudo on a server"
+    ))
+}
+
+/// Whose data these files have.
+fn owners(files: &[&str]) -> Option<&'static str> {
+    match files {
+        [] => None,
+        [ZOOKEEPER_FILE] => Some("ZooKeeper's API"),
+        [.., ZOOKEEPER_FILE] => Some("etcd's and ZooKeeper's APIs"),
+        _ => Some("etcd's API"),
+    }
+}
+
+/// What a restore has done to the keyspaces.
+#[derive(Default)]
+pub(super) struct RestoredSpaces {
+    replaced: Vec<&'static str>,
+    pub warning: Option<String>,
+}
+
+impl RestoredSpaces {
+    /// Restores each file in one step, if the caller is an administrator and so has a replica.
+    pub(super) async fn restore(
+        files: Vec<SpaceFile>,
+        admin: Option<&Replica>,
+    ) -> Result<Self, Failure> {
+        let mut done = Self::default();
+        let Some(replica) = admin else {
+            let names: Vec<_> = files.iter().map(|file| file.name).collect();
+            return Ok(Self { warning: without_spaces(&names), ..done });
+        };
+        for file in files {
+            let name = file.name;
+            let outcome = file.restore(replica).await.map_err(|why| done.failure(why))?;
+            outcome.map_err(|why| done.partly(&format!("{name}: {why}")))?;
+            done.replaced.push(name);
+        }
+        let mut kept = files_in_use(replica);
+        kept.retain(|name| !done.replaced.contains(name));
+        if let Some(owners) = owners(&kept) {
+            let names = kept.join(" and no ");
+            done.warning = Some(format!(
+                "The snapshot has no {names}, so that data of {owners} stays as it is"
+            ));
+        }
+        Ok(done)
+    }
+
+    /// The failure of a later step. It must not claim that nothing was changed.
+    pub(super) fn failure(&self, why: base::model::Unavailable) -> Failure {
+        if self.replaced.is_empty() { why.into() } else { self.partly(&why.to_string()) }
+    }
+
+    fn partly(&self, why: &str) -> Failure {
+        Failure::internal(match self.replaced.join(" and ").as_str() {
+            "" => format!("{why}; nothing was restored"),
+            names => {
+                format!("{why}; the restore of {names} is done already, so repeat the command")
+            }
+        })
+    }
+}

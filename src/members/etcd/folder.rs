@@ -1,0 +1,100 @@
+//! The data folder of a member.
+//!
+//! All files are in `member/portolan`, because operators and their tools remove or replace `member` to reset
+//! or restore a member of etcd. With `--wal-dir`, the folder of the log is a link.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use etcd_api::Roster;
+use node::identity;
+use node::lock::FolderLock;
+use serde::{Deserialize, Serialize};
+
+use super::error::{MemberError, in_file};
+use super::options::Options;
+use crate::member::create_private;
+
+const MEMBER_FILE: &str = "member.json";
+
+/// The content of `member.json`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct MemberFile {
+    /// The id of this member.
+    pub(super) id: u64,
+    /// The random number of this folder.
+    pub(super) disk: u64,
+    /// The last index in etcd's log, if the data was taken over from there.
+    pub(super) etcd_index: Option<u64>,
+    /// Whether the last start had `--force-new-cluster`.
+    #[serde(default)]
+    pub(super) was_forced: bool,
+    /// The newest roster that this member has seen.
+    pub(super) roster: Roster,
+}
+
+/// The locked folder.
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    _lock: FolderLock,
+}
+
+impl Folder {
+    /// Creates the folder if necessary, and locks it.
+    pub(super) fn open(data_dir: &Path) -> Result<Self, MemberError> {
+        if identity::has_log(data_dir) {
+            return Err(MemberError::ForeignData(data_dir.to_owned()));
+        }
+        let path = data_dir.join("member/portolan");
+        create_private(&path.join("raft"))?;
+        Ok(Self { _lock: FolderLock::take(&path)?, path })
+    }
+
+    /// Reads the member's file, and checks that the log belongs to it. `None` before the first start.
+    pub(super) fn load(&self, options: &Options) -> Result<Option<MemberFile>, MemberError> {
+        let path = self.path.join(MEMBER_FILE);
+        let file: Option<MemberFile> = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            read => {
+                read.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(in_file(&path))?
+            }
+        };
+        let log = self.place_log(options.wal_dir.as_deref())?;
+        let has_log = fs::read_dir(&log).is_ok_and(|mut files| files.next().is_some());
+        let has_started = |file: &MemberFile| {
+            file.roster.members.get(&file.id).is_some_and(|own| own.disk.is_some())
+        };
+        match file {
+            None if has_log => Err(MemberError::ForeignData(log)),
+            Some(file) if !has_log && has_started(&file) => Err(MemberError::LostData(file.id)),
+            file => Ok(file),
+        }
+    }
+
+    /// Links the log into `wal_dir` at the first start, and returns where it is.
+    fn place_log(&self, wal_dir: Option<&Path>) -> Result<PathBuf, MemberError> {
+        let link = self.path.join("raft/log");
+        let Some(wal_dir) = wal_dir else { return Ok(link) };
+        let wanted = wal_dir.join("portolan");
+        create_private(&wanted)?;
+        let wanted = wanted.canonicalize().map_err(in_file(&wanted))?;
+        match link.canonicalize() {
+            Ok(found) if found == wanted => {}
+            Ok(found) => return Err(MemberError::LogElsewhere(found)),
+            Err(_) => {
+                drop(fs::remove_file(&link)); // the link dangles if the operator has moved the log
+                symlink(&wanted, &link).map_err(in_file(&link))?;
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Replaces the member's file.
+    pub(super) fn save(&self, file: &MemberFile) -> Result<(), MemberError> {
+        let path = self.path.join(MEMBER_FILE);
+        let text = serde_json::to_string(file).expect("the file has only numbers and texts");
+        identity::store(&path, &text).map_err(in_file(&path))
+    }
+}
