@@ -55,6 +55,11 @@ impl Answering {
         };
         let dns = started.inspect_err(warn).ok()?;
         if let Some(overlay) = overlay {
+            let preparing = dns.clone();
+            overlay.before_connecting(move |sandbox| {
+                let dns = preparing.clone();
+                async move { dns.prepare(sandbox).await }.boxed()
+            });
             tasks.spawn(answer_cni_containers(overlay.clone(), dns.clone(), tasks.shutdown()));
         }
         Some(dns)

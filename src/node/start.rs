@@ -271,6 +271,8 @@ fn start_networking(
         tracing::warn!(error, "containers can't be connected to the networks of the cluster");
         None
     });
+    // This comes first, so that no container starts without it.
+    let dns = docker.dns.then(|| dns.start(overlay.as_ref())).flatten();
     if let Some(overlay) = &overlay {
         super::backups::hold_containers(local, overlay, tasks);
         overlay.start(tasks);
@@ -282,7 +284,6 @@ fn start_networking(
     } else if let Some(socket) = socket {
         tasks.spawn(overlay::refuse_plugin(socket, tasks.shutdown()));
     }
-    let dns = docker.dns.then(|| dns.start(overlay.as_ref())).flatten();
     docker::Networking { dns, overlay }
 }
 

@@ -9,10 +9,9 @@
 //! disconnects all containers whose interface is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base::netns::Found;
 use futures::future::join_all;
@@ -221,6 +220,7 @@ impl Overlay {
 
     /// Connects a container that has an address, and returns what the plugin has to know.
     async fn connect(&self, id: &str, container: &Path, interface: (&str, Ipv4Net)) -> Outcome {
+        self.prepare(container.to_owned()).await;
         let kernel = &self.inner.kernel;
         let mtu = kernel.mtu().await?;
         let _lock = self.inner.kernel_lock.lock().await;

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use base::netns::{Found, Visitor};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
@@ -69,7 +70,11 @@ pub(super) struct Inner {
     pub(super) balancing: Balancing,
     /// The connections whose names are in the store, by id.
     pub(super) named: watch::Sender<BTreeSet<String>>,
+    prepare: OnceLock<Box<Prepare>>,
 }
+
+/// What the start of a container waits for. It gets the path of the container's network namespace.
+type Prepare = dyn Fn(PathBuf) -> BoxFuture<'static, ()> + Send + Sync;
 
 impl Overlay {
     /// # Errors
@@ -96,8 +101,24 @@ impl Overlay {
             names: Names::default(),
             balancing: Balancing::default(),
             named: watch::Sender::default(),
+            prepare: OnceLock::new(),
         };
         Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Makes each container wait for `prepare` before it is connected to a network. `prepare` gets the path of the
+    /// container's network namespace. Only the first call counts.
+    pub fn before_connecting(
+        &self,
+        prepare: impl Fn(PathBuf) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) {
+        self.inner.prepare.get_or_init(|| Box::new(prepare));
+    }
+
+    pub(super) async fn prepare(&self, sandbox: PathBuf) {
+        if let Some(prepare) = self.inner.prepare.get() {
+            prepare(sandbox).await;
+        }
     }
 
     /// The networks of the cluster, for all callers.

@@ -15,7 +15,9 @@ use dns::LocalNames;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, MaybeDone, join_all, maybe_done, pending};
 use parking_lot::Mutex;
+use support::failpoint;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::handover::{Handover, give, namespace_id};
@@ -29,10 +31,12 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(700);
 const _: () = assert!(RENEW_INTERVAL.as_millis() * 3 < ANSWERING_MAX.as_millis());
 /// The pause after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// How long a new container is looked at often, until it has a network. Its engine takes some 50 ms
-/// to connect it, or seconds on a busy host, and then starts its first process.
-const NEW_TIME: Duration = Duration::from_secs(3);
-const NEW_PAUSE: Duration = Duration::from_millis(5);
+/// How long a new container is expected to get a network. Its engine takes some 50 ms to connect it,
+/// or seconds on a busy host, and then starts its first process.
+const NEW_TIME: Duration = Duration::from_secs(10);
+/// How often a new container is looked at until its namespace is mounted, and then until it has a route.
+const MOUNT_PAUSE: Duration = Duration::from_millis(2);
+const ROUTE_PAUSE: Duration = Duration::from_millis(10);
 /// How often it is looked at after that. A container may have no network on purpose.
 const OLD_PAUSE: Duration = Duration::from_secs(2);
 /// What `/proc` shows of the routes of a thread's network namespace.
@@ -74,71 +78,127 @@ impl Shared {
     }
 }
 
+/// How the task of a container and the task that finds containers inform each other.
+pub(super) struct Channels {
+    /// Where the container's `resolv.conf` is.
+    pub(super) resolv_conf: watch::Receiver<Option<PathBuf>>,
+    /// Is set when the questions are redirected, or that has failed.
+    pub(super) is_prepared: watch::Sender<bool>,
+}
+
 /// Answers the questions of the container whose network namespace is, or will be, mounted at
 /// `place`. Returns when the container has ended, or after the shutdown. The sockets are closed then
 /// and the kernel removes the rules, unless they are handed over to the next process.
-pub(super) async fn serve(
-    place: &Path,
-    mut resolv_conf: watch::Receiver<Option<PathBuf>>,
-    shared: Shared,
-) {
+pub(super) async fn serve(place: &Path, mut channels: Channels, shared: Shared) {
     let mut shutdown = shared.shutdown.clone();
-    let namespace = tokio::select! {
-        namespace = wait_for_network(place, &shared) => namespace,
+    let mut found = tokio::select! {
+        namespace = wait_for_mount(place, &shared) => namespace,
         () = shutdown.wait() => None,
     };
-    let Some(namespace) = namespace else { return };
-    let mut container = None;
-    while !shutdown.is_set() {
-        if !matches!(Found::at(place), Ok(Found::Container)) {
+    failpoint!("container_dns.redirect.before");
+    while let Some(namespace) = found {
+        if redirect((place, namespace), &mut channels, &shared).await == End::Ended {
             return;
         }
-        let file = resolv_conf.borrow_and_update().clone();
-        let inside = (Arc::from(place), namespace.clone());
-        let updated = update(container, inside, file.as_deref(), &shared).await;
-        let pause = if updated.is_ok() { RENEW_INTERVAL } else { RETRY_PAUSE };
-        container = updated.inspect_err(|error| shared.warn(error)).ok();
-        tokio::select! {
-            () = sleep(pause) => {}
-            Ok(()) = resolv_conf.changed() => {}
-            () = answer(container.as_mut()) => {}
-            () = shutdown.wait() => {}
-        }
-    }
-    if let Some(container) = container
-        && let Err(error) = container.hand_over(&namespace, &shared).await
-    {
-        tracing::info!(%error, "names may fail in a container until the agent runs again");
+        found = tokio::select! {
+            namespace = wait_for_network(place, &shared) => namespace,
+            () = shutdown.wait() => None,
+        };
     }
 }
 
-/// Waits until the container has a network, and opens its namespace. Returns `None` if it has
-/// ended, or uses the network of the host.
-async fn wait_for_network(place: &Path, shared: &Shared) -> Option<Namespace> {
+/// Why the questions of a container are no longer redirected.
+#[derive(PartialEq, Eq)]
+enum End {
+    /// The container or this program ends.
+    Ended,
+    NoNetwork,
+}
+
+/// The redirection begins before the container has a network, because that is the last thing which its engine does
+/// before the start. But no question is answered without one, so that `--network none` stays closed.
+async fn redirect(
+    (place, namespace): (&Path, Namespace),
+    channels: &mut Channels,
+    shared: &Shared,
+) -> End {
+    let mut shutdown = shared.shutdown.clone();
     let start = Instant::now();
-    loop {
-        let is_new = start.elapsed() < NEW_TIME;
-        match Found::at(place) {
-            Ok(Found::Container) => {
-                // The namespace is closed again, so that it ends with its container.
-                let namespace = Namespace::open(place, shared.visitor.clone());
-                if let Ok(namespace) = namespace {
-                    match namespace.run(|| Ok(has_route())).await {
-                        Ok(true) => return Some(namespace),
-                        Ok(false) => {}
-                        Err(error) => {
-                            shared.warn(&error);
-                            sleep(RETRY_PAUSE).await;
-                        }
-                    }
+    let mut has_network = false;
+    let mut container = None;
+    while !shutdown.is_set() {
+        if !matches!(Found::at(place), Ok(Found::Container)) {
+            close(container).await;
+            return End::Ended;
+        }
+        if !has_network && start.elapsed() > NEW_TIME {
+            close(container).await;
+            return End::NoNetwork;
+        }
+        let file = channels.resolv_conf.borrow_and_update().clone();
+        let inside = (Arc::from(place), namespace.clone());
+        let updated = update(container, inside, file.as_deref(), shared).await;
+        channels.is_prepared.send_replace(true);
+        let pause = if updated.is_ok() { RENEW_INTERVAL } else { RETRY_PAUSE };
+        container = updated.inspect_err(|error| shared.warn(error)).ok();
+        let answering = async {
+            while !has_network && container.is_some() {
+                has_network = namespace.run(|| Ok(has_route())).await.unwrap_or(false);
+                if !has_network {
+                    sleep(ROUTE_PAUSE).await;
                 }
             }
-            // The engine creates a file before it mounts the namespace there.
-            Ok(Found::Nothing) if is_new => {}
-            _ => return None,
+            answer(container.as_mut()).await;
+        };
+        tokio::select! {
+            () = sleep(pause) => {}
+            Ok(()) = channels.resolv_conf.changed() => {}
+            () = answering => {}
+            () = shutdown.wait() => {}
         }
-        sleep(if is_new { NEW_PAUSE } else { OLD_PAUSE }).await;
     }
+    if let Some(container) = container.filter(|_| has_network)
+        && let Err(error) = container.hand_over(&namespace, shared).await
+    {
+        tracing::info!(%error, "names may fail in a container until the agent runs again");
+    }
+    End::Ended
+}
+
+/// The kernel takes tens of milliseconds to remove a table. That must not delay a container that starts.
+async fn close(container: Option<Container>) {
+    let Some(Container { redirection, .. }) = container else { return };
+    drop(spawn_blocking(move || drop(redirection)).await); // at the shutdown, it is dropped unrun
+}
+
+/// Opens the namespace as soon as it is there. Returns `None` if the container has ended, or uses the network of the host.
+async fn wait_for_mount(place: &Path, shared: &Shared) -> Option<Namespace> {
+    let start = Instant::now();
+    // The engine creates a file before it mounts the namespace there.
+    while matches!(Found::at(place), Ok(Found::Nothing))
+        && place.exists()
+        && start.elapsed() < NEW_TIME
+    {
+        sleep(MOUNT_PAUSE).await;
+    }
+    open(place, shared)
+}
+
+/// Waits until a container without a network gets one. Returns `None` if it has ended.
+async fn wait_for_network(place: &Path, shared: &Shared) -> Option<Namespace> {
+    loop {
+        sleep(OLD_PAUSE).await;
+        // The namespace is closed again, so that it ends with its container.
+        let namespace = open(place, shared)?;
+        if namespace.run(|| Ok(has_route())).await.unwrap_or(false) {
+            return Some(namespace);
+        }
+    }
+}
+
+fn open(place: &Path, shared: &Shared) -> Option<Namespace> {
+    let is_container = matches!(Found::at(place), Ok(Found::Container));
+    is_container.then(|| Namespace::open(place, shared.visitor.clone()).ok())?
 }
 
 /// Whether there is a route to another host in the network namespace of this thread. Interfaces

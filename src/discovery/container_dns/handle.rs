@@ -12,10 +12,10 @@ use base::limits::INSPECTIONS_MAX;
 use base::netns::Found;
 use dns::LocalNames;
 use futures::FutureExt as _;
-use tokio::sync::{mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::container::{Shared, serve};
+use super::container::{Channels, Shared, serve};
 use super::folder::FolderWatch;
 use super::handover::Handover;
 use super::redirect::STAND_BY_MAX;
@@ -23,6 +23,8 @@ use super::relay::ContainerNames;
 
 /// How often the folder is compared with the known containers. Its events are only a hint.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the start of a container waits for the redirection of its questions.
+const PREPARE_MAX: Duration = Duration::from_secs(5);
 
 /// Answers the DNS questions of this host's containers until the shutdown of its tasks. Cheap to
 /// clone.
@@ -38,6 +40,8 @@ enum Report {
     Described(Sandbox),
     /// It has no such engine, and only its network namespace is known.
     Found(PathBuf),
+    /// Its start waits for the flag that is sent back.
+    Starting(PathBuf, oneshot::Sender<watch::Receiver<bool>>),
 }
 
 /// The network of a container, as its engine describes it.
@@ -102,6 +106,34 @@ impl ContainerDns {
     pub async fn add(&self, namespace: PathBuf) {
         drop(self.sandboxes.send(Report::Found(namespace)).await); // nobody receives it during the shutdown
     }
+
+    /// Returns when a container that has not started yet can ask its first question. Returns at once if its network
+    /// namespace doesn't exist yet, as with Engines before 28.
+    pub async fn prepare(&self, namespace: PathBuf) {
+        if !matches!(Found::at(&namespace), Ok(Found::Container)) {
+            return;
+        }
+        let prepared = async {
+            let (sender, flag) = oneshot::channel();
+            self.sandboxes.send(Report::Starting(namespace, sender)).await.ok()?;
+            flag.await.ok()?.wait_for(|is_prepared| *is_prepared).await.ok().map(drop)
+        };
+        if timeout(PREPARE_MAX, prepared).await.is_err() {
+            tracing::warn!("a container starts before the agent can answer its DNS questions");
+        }
+    }
+}
+
+/// The other ends of the [`Channels`] of a container's task.
+struct Known {
+    resolv_conf: watch::Sender<Option<PathBuf>>,
+    is_prepared: watch::Receiver<bool>,
+}
+
+impl Known {
+    fn has_ended(&self) -> bool {
+        self.resolv_conf.is_closed()
+    }
 }
 
 struct Containers {
@@ -109,9 +141,8 @@ struct Containers {
     events: FolderWatch,
     /// Whether the folder exists and is watched.
     is_watched: bool,
-    /// By the path of the network namespace. The value tells the container's task where its
-    /// `resolv.conf` is.
-    known: BTreeMap<PathBuf, watch::Sender<Option<PathBuf>>>,
+    /// By the path of the network namespace.
+    known: BTreeMap<PathBuf, Known>,
     shared: Shared,
     tasks: Tasks,
 }
@@ -130,6 +161,9 @@ impl Containers {
                     Report::Described(sandbox) => self.describe(sandbox),
                     Report::Found(namespace) => {
                         self.add(&namespace);
+                    }
+                    Report::Starting(namespace, flag) => {
+                        drop(flag.send(self.add(&namespace).is_prepared.clone())); // the start has gone on
                     }
                 },
                 _ = ticks.tick() => self.compare(),
@@ -156,7 +190,7 @@ impl Containers {
         }
         if matches!(Found::at(&namespace), Ok(Found::Container)) {
             let file = Some(resolv_conf);
-            self.add(&namespace).send_if_modified(|known| {
+            self.add(&namespace).resolv_conf.send_if_modified(|known| {
                 let is_new = *known != file;
                 known.clone_from(&file);
                 is_new
@@ -166,7 +200,7 @@ impl Containers {
 
     /// Adds all containers that are not known yet, and forgets those that have ended.
     fn compare(&mut self) {
-        self.known.retain(|_, container| !container.is_closed());
+        self.known.retain(|_, container| !container.has_ended());
         let Some(folder) = self.folder.clone() else { return };
         // The engine creates the folder with the first container, which would be found too late. It
         // may also create the folder anew, or start later than this program. Only root may look into it.
@@ -185,17 +219,19 @@ impl Containers {
     }
 
     /// Starts to serve the container whose network namespace is, or will be, mounted at this path.
-    fn add(&mut self, namespace: &Path) -> &watch::Sender<Option<PathBuf>> {
+    fn add(&mut self, namespace: &Path) -> &Known {
         let Self { known, shared, tasks, .. } = self;
         // An earlier container may have had the same path, or this one took too long to appear.
-        if known.get(namespace).is_some_and(watch::Sender::is_closed) {
+        if known.get(namespace).is_some_and(Known::has_ended) {
             known.remove(namespace);
         }
         known.entry(namespace.to_owned()).or_insert_with(|| {
             let (sender, resolv_conf) = watch::channel(None);
+            let (is_prepared, receiver) = watch::channel(false);
             let (namespace, shared) = (namespace.to_owned(), shared.clone());
-            tasks.spawn(async move { serve(&namespace, resolv_conf, shared).await });
-            sender
+            let channels = Channels { resolv_conf, is_prepared };
+            tasks.spawn(async move { serve(&namespace, channels, shared).await });
+            Known { resolv_conf: sender, is_prepared: receiver }
         })
     }
 }

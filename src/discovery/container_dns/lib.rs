@@ -12,6 +12,10 @@
 //! The container engine keeps a file for each network namespace. Its folder shows a new container
 //! before the first process of the container starts, and `handle` watches it. `container` serves one
 //! container until its end. Start reading at `handle`.
+//!
+//! The first question must not come before the redirection. Engine 28 and runtimes with CNI call the network's driver
+//! when the namespace exists, so their start waits for [`ContainerDns::prepare`]. Earlier Engines and Docker's own
+//! networks have no such call. There, the redirection is set up while the Engine connects the container.
 
 mod container;
 mod folder;

@@ -124,6 +124,7 @@ impl Overlay {
         let request: EndpointRequest = parse(body)?;
         self.await_admission().await?;
         let sandbox = without_links(&request.sandbox);
+        self.prepare(sandbox.clone()).await;
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
         let _lock = self.inner.kernel_lock.lock().await;
         let found = self.change(|state| {

@@ -92,9 +92,7 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
     register(h5, "late", &[h1, h4]);
     h4.run("portolan network create after");
     h5.wait_for_success("docker run --rm --network after box:1 true", seconds(30));
-    // On a busy machine, the first question of a container may come before the agent.
-    let page = "docker run --rm --network site_default box:1 wget -qO- http://web/hostname";
-    h4.wait_for_success(page, seconds(5));
+    h4.run("docker run --rm --network site_default box:1 wget -qO- http://web/hostname");
     let answered = load.count();
     load.stop();
     deploy_over_https(&site.on(h5), h1, h4);
