@@ -50,6 +50,7 @@ impl Overlay {
         tasks.spawn_until_shutdown(self.clone().follow_stage());
         tasks.spawn_until_shutdown(self.clone().follow_hosts());
         tasks.spawn_until_shutdown(self.clone().follow_networks());
+        tasks.spawn_until_shutdown(self.clone().repeat_removals());
         tasks.spawn(self.clone().keep_kernel(shutdown()));
         tasks.spawn(self.clone().publish(shutdown()));
         tasks.spawn(self.clone().answer_requests(shutdown()));

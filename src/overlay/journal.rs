@@ -34,6 +34,9 @@ pub(super) struct State {
     pub(super) engine_networks: BTreeMap<String, u32>,
     /// Those of these ids that a user has created, and whose names the cluster has not accepted yet.
     pub(super) unconfirmed_networks: BTreeSet<String>,
+    /// The names of the networks that a user has removed from the container engine, and that the store may still have.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) removals: BTreeMap<u32, String>,
     /// The addresses that this host may give to containers, by network.
     pub(super) blocks: BTreeMap<u32, Vec<Ipv4Net>>,
     /// The addresses in use, by network.

@@ -7,6 +7,7 @@ mod attach;
 mod compose;
 mod guards;
 mod harness;
+mod races;
 mod restore;
 mod secure;
 mod ssh;

@@ -9,6 +9,7 @@ mod endpoints;
 mod handshake;
 mod networks;
 mod pools;
+mod removal;
 mod socket;
 mod socket_file;
 

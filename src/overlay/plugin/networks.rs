@@ -1,22 +1,16 @@
-//! The Engine's calls that create and remove networks.
+//! The Engine's calls that create networks.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::timeout;
 
 use super::calls::{DRIVER, NETWORK_OPTION, Outcome, optional, parse};
-use crate::directory::{self, refused};
 use crate::host::{Overlay, text};
 use crate::options::NetworkOptions;
 use crate::records::NetworkRecord;
 use crate::{ipv6, subnets};
-
-/// How long the store may take to remove a network. The Engine waits meanwhile.
-const REMOVE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
 struct NetworkRequest {
@@ -114,6 +108,7 @@ impl Overlay {
                 state.update_network(&network);
                 state.unconfirmed_networks.insert(request.id.clone());
             }
+            state.removals.remove(&network.number);
             state.engine_networks.insert(request.id, network.number);
         })?;
         self.compare_networks();
@@ -144,48 +139,5 @@ impl Overlay {
             return Err(has_other_options(&network));
         }
         Ok(network)
-    }
-
-    /// A network that Docker has created ends with `docker network rm`, unless other hosts have
-    /// containers in it. Any other network stays in the cluster, and the Engine gets it again.
-    pub(super) async fn delete_network(&self, body: &[u8]) -> Outcome {
-        let NetworkRequest { id, .. } = parse(body)?;
-        let Some(number) = self.engine_networks().remove(&id) else { return Ok(json!({})) };
-        let is_of_user = self.why_dismissed(&id).is_none();
-        let removal = self.remove_from_cluster(number, self.is_unconfirmed(&id));
-        let is_removed = is_of_user && matches!(timeout(REMOVE_MAX, removal).await, Ok(Ok(())));
-        self.forget_engine_network(&id);
-        if !is_removed {
-            self.ask_to_return(number);
-        }
-        Ok(json!({}))
-    }
-
-    async fn remove_from_cluster(
-        &self,
-        number: u32,
-        is_unconfirmed: bool,
-    ) -> directory::Result<()> {
-        // The Engine has no containers in it, so its connections have ended, announced or not.
-        let ended = self.engine_endpoints().into_iter().filter(|(_, of)| *of == Some(number));
-        self.forget_endpoints(&ended.map(|(id, _)| id).collect()).await;
-        let networks = self.directory().networks().await?;
-        let Some(network) = networks.into_iter().find(|network| network.number == number) else {
-            return Ok(());
-        };
-        let is_own = !is_unconfirmed || network.host == self.host();
-        let is_used = self.state().endpoints.values().any(|it| it.network == number);
-        if is_used || !is_own || !network.options().of_docker {
-            return Err(refused("the network stays in the cluster"));
-        }
-        // A host that restarts has no record for a while, and its containers need the network again.
-        let (hosts, members) = (self.directory().hosts().await?, self.directory().nodes().await?);
-        let owners = self.directory().owners(number, self.host()).await?;
-        let is_away =
-            |owner: &str| members.contains(owner) && !hosts.iter().any(|it| it.0 == owner);
-        if owners.others().into_iter().any(is_away) {
-            return Err(refused("a host with addresses in the network is away"));
-        }
-        self.directory().remove_unused(&network, self.host()).await
     }
 }

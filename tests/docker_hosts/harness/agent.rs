@@ -72,6 +72,18 @@ impl Host {
         self.start_agent(&options);
     }
 
+    /// Like [`Host::start_agent`], with failpoints such as `a.b.after=abort`. Only the program of the tests has them.
+    pub(crate) fn start_agent_with_failpoints(&self, failpoints: &str, options: &str) {
+        let program = env!("CARGO_BIN_EXE_portolan");
+        self.start_program(&format!("env 'FAILPOINTS={failpoints}' '{program}'"), options);
+    }
+
+    /// Like [`Host::restart_agent`], with failpoints.
+    pub(crate) fn restart_agent_with_failpoints(&self, failpoints: &str) {
+        let options = self.agent.lock().options.clone();
+        self.start_agent_with_failpoints(failpoints, &options);
+    }
+
     /// Boots a host again, and starts its agent beside its Engine, as systemd does. An Engine that starts
     /// alone waits for the driver of its networks.
     pub(crate) fn power_on_with_agent(&self) {

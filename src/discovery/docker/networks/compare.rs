@@ -66,6 +66,7 @@ impl Networks {
         let numbers = overlay.engine_networks();
         let present: Vec<_> = found.iter().map(|it| read(it.clone(), &numbers, overlay)).collect();
         problems.extend(Box::pin(self.daemon.apply(engine, overlay, &found)).await);
+        let removals = overlay.removals();
         // The list of the cluster must be the newer one, or a new network would be removed again.
         let Ok(records) = overlay.directory().networks().await else { return Ok(RETRY_PAUSE) };
         let (mut missing, round) = (Vec::new(), Round { engine, overlay });
@@ -74,7 +75,8 @@ impl Networks {
             |number: u32| numbers.iter().any(|(id, of)| *of == number && self.is_recent(id));
         for step in plan(&present, &records, overlay.host()) {
             match step {
-                Step::Create(record) if is_coming(record.number) => {}
+                Step::Create(record)
+                    if is_coming(record.number) || removals.contains(&record.number) => {}
                 Step::Create(record) => missing.push(record.clone()),
                 other => problems.extend(round.carry_out(other).await),
             }
