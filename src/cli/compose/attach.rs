@@ -197,7 +197,12 @@ impl Process<'_> {
             let body = Limited::new(response.into_body(), ERROR_BYTES_MAX).collect().await;
             let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
             let answer: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-            let message = answer["message"].as_str().unwrap_or("the Engine refuses").to_owned();
+            // An Engine answers a request to attach in plain text.
+            let text = String::from_utf8_lossy(&body);
+            let message = match answer["message"].as_str().unwrap_or(text.trim()) {
+                "" => format!("the Engine answers with status {status_code}"),
+                reason => reason.to_owned(),
+            };
             Err(engine_error(Error::DockerResponseServerError { status_code, message }))
         };
         // An error of the connection also fails the exchange.

@@ -118,9 +118,15 @@ impl<'a> Updater<'_, 'a> {
     /// Creates the container of a copy that so far has only its image. That waits for the same as a start: the
     /// dependencies, and the removal of a container that still has its volume or port.
     fn create_without_starting(&mut self, copy: &Placed<'a>, draft: &mut Draft<'_>) {
-        if copy.instance.wanted == Wanted::Pull && self.may_start(copy.host) {
+        if copy.instance.wanted != Wanted::Pull {
+            return;
+        }
+        if self.may_start(copy.host) {
             let next = Instance { wanted: Wanted::Prepare, ..self.made_current(copy.instance) };
             draft.order(copy.host, copy.name, next);
+        } else if self.are_dependencies_ready() {
+            // Otherwise `run` and `create` would go on before the container exists.
+            draft.mark_busy();
         }
     }
 

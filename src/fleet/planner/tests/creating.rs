@@ -23,3 +23,26 @@ fn an_unchanged_service_still_fails_over_after_create() {
         copies.filter(|copy| copy.wanted == Wanted::Run).map(|copy| &copy.service).collect();
     assert_eq!(started, ["web"]);
 }
+
+#[test]
+fn a_container_that_waits_for_the_removal_of_another_keeps_its_service_busy() {
+    let mut fleet = Fleet::new(1);
+    let with_volume = json!({"placement": {"volumes": ["data"]}});
+    fleet.up(&json!({"earlier": with_volume}));
+    let before = fleet.report("p-earlier-1").clone();
+    fleet.submit(&Change::Remove { services: ["earlier".to_owned()].into(), volumes: false });
+    let mut create = Fleet::deployment(&json!({"next": with_volume}));
+    if let Change::Up(deployment) = &mut create {
+        deployment.create_only.insert("next".to_owned());
+    }
+    fleet.submit(&create);
+    for _ in 0..3 {
+        fleet.step();
+        *fleet.report("p-earlier-1") = before.clone(); // the Engine is slow to remove it
+    }
+    assert_eq!(fleet.report("p-next-1").id, "");
+    assert!(fleet.progress().busy_services.contains("next"));
+    fleet.settle();
+    assert_ne!(fleet.report("p-next-1").id, "");
+    assert!(!fleet.progress().is_busy);
+}
