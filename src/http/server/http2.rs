@@ -30,6 +30,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::activity::Activity;
 use super::connection::DRAIN_MAX;
+use super::request_body::take_body;
 
 /// Maximum number of requests at the same time. Source: Go's server.
 const STREAMS_MAX: u32 = 250;
@@ -214,9 +215,12 @@ where
     let service = service_fn(|request: Request<Incoming>| {
         let (wait, streams) = (Wait::begin(&streams), Arc::clone(&streams));
         let has_body = request.method() != Method::HEAD;
-        let response = Box::pin(answer(with_host(request).map(Body::new)));
+        let (request, rest) = take_body(with_host(request));
+        let response = Box::pin(answer(request));
         async move {
             let response = response.await.map(|body| if has_body { body } else { Body::empty() });
+            // An unread rest would reset the stream, and curl would then drop the answer.
+            rest.discard().await;
             Ok::<_, Infallible>(response.map(|body| Answer::new(body, streams, wait)))
         }
     });

@@ -2,7 +2,8 @@
 //!
 //! Many answers don't depend on the body. If it was not read to its end, the next bytes of the
 //! connection belong to it, and must not be treated as another request. As in Go's server, a short
-//! rest is discarded before the answer is sent, and after a long one the connection is closed.
+//! rest is discarded before the answer is sent, and after a long one the connection is closed. With HTTP/2,
+//! only the stream is reset then.
 
 use std::pin::Pin;
 use std::sync::Arc;

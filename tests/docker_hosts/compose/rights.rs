@@ -111,8 +111,7 @@ fn configure(host: &Host, hcl: &str) {
 fn look(outside: &Host, host: &Host, request: &str) -> String {
     let (method, path) = request.split_once(' ').unwrap();
     let url = format!("https://{}:8501/v1/{path}", host.address());
-    // With HTTP/2, curl may report no status if the refusal ends the stream before the body is sent.
-    let curl = r#"curl --http1.1 -sk -m 30 -o /dev/null -w '%{http_code}' -d '{"Name": "a"}'"#;
+    let curl = r#"curl -sk -m 30 -o /dev/null -w '%{http_code}' -d '{"Name": "a"}'"#;
     outside.try_run(&format!("{curl} -X {method} {url}")).stdout
 }
 
