@@ -8,6 +8,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use base::lifecycle::Shutdown;
@@ -99,6 +100,7 @@ pub(super) async fn serve_connection<C: Catalog>(
 async fn private_pair() -> io::Result<(TcpListener, TcpStream)> {
     /// Where a filter finds the source address. Source: Linux, `SKF_NET_OFF`.
     const SOURCE_ADDRESS: u32 = 0xfff0_0000 + 12;
+    const NO_INTERFACE: Option<NonZeroU32> = NonZeroU32::new(i32::MAX.unsigned_abs());
     let (listener, caller) = (TcpSocket::new_v4()?, TcpSocket::new_v4()?);
     for socket in [&listener, &caller] {
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
@@ -106,16 +108,24 @@ async fn private_pair() -> io::Result<(TcpListener, TcpStream)> {
     }
     // No port lingers after the connection.
     SockRef::from(&caller).set_linger(Some(std::time::Duration::ZERO))?;
-    SockRef::from(&listener).attach_filter(&[
+    let filtered = SockRef::from(&listener).attach_filter(&[
         SockFilter::new(0x28, 0, 0, 0), // loads the source port
         SockFilter::new(0x15, 0, 3, caller.local_addr()?.port().into()), // or drops the packet
         SockFilter::new(0x20, 0, 0, SOURCE_ADDRESS),
         SockFilter::new(0x15, 0, 1, Ipv4Addr::LOCALHOST.to_bits()),
         SockFilter::new(0x06, 0, 0, u32::MAX), // accepts it
         SockFilter::new(0x06, 0, 0, 0),
-    ])?;
+    ]);
     let listener = listener.listen(1)?;
     let stream = caller.connect(listener.local_addr()?).await?;
+    match filtered {
+        // Recent kernels let only administrators filter TCP. Anybody may bind the listener to an interface that
+        // doesn't exist, which closes it from now on.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            SockRef::from(&listener).bind_device_by_index_v4(NO_INTERFACE)?;
+        }
+        other => other?,
+    }
     Ok((listener, stream))
 }
 
@@ -278,6 +288,6 @@ mod tests {
         let (listener, own) = private_pair().await.unwrap();
         assert_eq!(listener.accept().await.unwrap().1, own.local_addr().unwrap());
         let other = TcpStream::connect(listener.local_addr().unwrap());
-        assert!(timeout(Duration::from_millis(50), other).await.is_err());
+        assert!(!matches!(timeout(Duration::from_millis(50), other).await, Ok(Ok(_))));
     }
 }
