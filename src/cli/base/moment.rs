@@ -22,8 +22,8 @@ pub fn parse_moment(text: &str) -> Result<Timestamp, NoMoment> {
 }
 
 fn parse_at(text: &str, now: Timestamp) -> Option<Timestamp> {
-    if let Ok(time) = Timestamp::strptime("%s%.f", text) {
-        return Some(time);
+    if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return Timestamp::from_duration(format!("{text}s").parse().ok()?).ok();
     }
     if let Ok(nanos) = parse_duration_nanos(text) {
         return now.checked_sub(SignedDuration::from_nanos(nanos)).ok();

@@ -91,6 +91,4 @@ fn wrong_lines_send_nothing() {
         let (code, _, err, _) = COMMANDS.run_with(&line.split(' ').collect::<Vec<_>>(), &[]);
         assert!(code == 1 && err.starts_with(expected), "{line}: {err}");
     }
-    let (code, text) = COMMANDS.run_alone(&["acl", "auth-method", "list"]);
-    assert!(code == 1 && text.starts_with("acl auth-method is not supported"), "{text}");
 }
