@@ -180,6 +180,7 @@ impl Identity {
         if saved.as_ref() != Some(&new) {
             let current = self.prepare(&new)?;
             new.write(&self.inner.options.data_dir)?;
+            support::failpoint!("identity.write.after");
             *saved = Some(new);
             self.publish(current);
         }

@@ -26,14 +26,6 @@ pub(super) async fn resolve(agent: &Agent, name: &str, kind: RecordType) -> Stri
     }
 }
 
-/// The first response that is no failure, which a busy machine may cause.
-pub(super) async fn resolved(agent: &Agent, name: &str, kind: RecordType) -> String {
-    let probe = || async {
-        Some(resolve(agent, name, kind).await).filter(|text| !matches!(&**text, "" | "SERVFAIL"))
-    };
-    until(name, LIMIT, probe).await.0
-}
-
 async fn register_services(near: &Site, far: &Site) {
     near.register("web", "10.1.0.1", "passing").await;
     near.register("alias", "web.service.dc2.consul", "passing").await;
@@ -102,18 +94,18 @@ async fn names_lead_to_other_datacenters() {
         (dc2.server(), "db.service.dc2.consul", A, "A 10.2.0.9"),
         (dc2.server(), "inner.service.consul", A, "A 10.128.0.5"),
     ] {
-        assert_eq!(resolved(agent, name, kind).await, expected, "{name} at {}", agent.name());
+        assert_eq!(resolve(agent, name, kind).await, expected, "{name} at {}", agent.name());
     }
 
     dc2.http().put_ok("/v1/catalog/deregister", r#"{"Node": "n"}"#).await;
-    assert_eq!(resolved(server, "web.service.dc2.consul", A).await, "NXDOMAIN");
+    assert_eq!(resolve(server, "web.service.dc2.consul", A).await, "NXDOMAIN");
     dc2.kill().await;
     let probe = || async {
         Some(resolve(&client, "web.service.dc2.consul", A).await).filter(|text| !text.is_empty())
     };
     assert_eq!(until("a response", LIMIT, probe).await.0, "SERVFAIL");
-    assert_eq!(resolved(&client, "0a020009.addr.dc2.consul", A).await, "A 10.2.0.9");
-    assert_eq!(resolved(&client, "web.service.consul", A).await, "A 10.1.0.1");
+    assert_eq!(resolve(&client, "0a020009.addr.dc2.consul", A).await, "A 10.2.0.9");
+    assert_eq!(resolve(&client, "web.service.consul", A).await, "A 10.1.0.1");
 }
 
 /// A recursor stands in for a silent datacenter, because the test can decide when it answers.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hickory_proto::rr::RecordType::{A, SRV};
 use serde_json::{Value, json};
 
-use super::dns::{resolve, resolved};
+use super::dns::resolve;
 use super::sites::{LIMIT, Site};
 use crate::harness::{DENY_BY_DEFAULT, Http, create_token, report_time, until};
 
@@ -77,7 +77,7 @@ async fn queries_are_managed_in_another_datacenter(http: &Http, dc1: &Site) {
     assert_eq!(http.get("/v1/query/far/execute").await.status, 404);
     assert_eq!(http.get("/v1/query/far/execute?dc=dc9").await.text(), "No path to datacenter");
     assert_eq!(execute(http, "far?dc=dc2&cached").await, "dc2 0 10.2.0.1");
-    assert_eq!(resolved(dc1.server(), "far.query.dc2.consul", A).await, "A 10.2.0.1");
+    assert_eq!(resolve(dc1.server(), "far.query.dc2.consul", A).await, "A 10.2.0.1");
 
     dc1.register("home", "10.1.0.7", "passing").await;
     let back = json!({"Name": "far", "Service": {"Service": "home", "Failover": {"Datacenters": ["dc1"]}}});
@@ -120,7 +120,7 @@ async fn a_query_fails_over_and_returns() {
 
     dc1.register("web", "10.1.0.1", "passing").await;
     assert_eq!(execute(&http, "geo-web?cached").await, "dc1 0 10.1.0.1");
-    assert_eq!(resolved(&client, "geo-web.query.consul", A).await, "A 10.1.0.1");
+    assert_eq!(resolve(&client, "geo-web.query.consul", A).await, "A 10.1.0.1");
 }
 
 #[tokio::test]
@@ -143,8 +143,8 @@ async fn the_other_datacenter_applies_the_token_of_the_query_or_the_caller() {
     wait_for(&anonymous, "lent", "dc2 1 10.2.0.1").await;
     wait_for(&anonymous, "plain", "dc2 1").await;
     wait_for(&dc1.http().with_token(Some(READER)), "plain", "dc2 1 10.2.0.1").await;
-    assert_eq!(resolved(server, "web.service.dc2.consul", A).await, "NXDOMAIN");
-    assert_eq!(resolved(server, "plain.query.consul", A).await, "NXDOMAIN");
+    assert_eq!(resolve(server, "web.service.dc2.consul", A).await, "NXDOMAIN");
+    assert_eq!(resolve(server, "plain.query.consul", A).await, "NXDOMAIN");
 
     let token = json!({"Token": READER}).to_string();
     assert_eq!(http.put("/v1/agent/token/dns", &token).await.status, 200);

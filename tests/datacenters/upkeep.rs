@@ -2,7 +2,7 @@
 
 use hickory_proto::rr::RecordType::A;
 
-use super::dns::{resolve, resolved};
+use super::dns::resolve;
 use super::sites::{LIMIT, Site};
 use crate::harness::{is_consul, until};
 use crate::secure::fleet::Member;
@@ -24,7 +24,7 @@ async fn users_learn_why_tokens_hide_a_name_and_the_advice_works() {
     let ((east, west), name) = (linked().await, "web.service.east.consul");
     let web = r#"{"Node": "n", "Address": "10.1.0.1", "Service": {"Service": "web"}}"#;
     east.agent.http().put_ok("/v1/catalog/register", web).await;
-    assert_eq!(resolved(west.server(), name, A).await, "A 10.1.0.1");
+    assert_eq!(resolve(west.server(), name, A).await, "A 10.1.0.1");
     let warnings = || west.server().logged("access control hides a name from DNS").len();
     assert_eq!(warnings(), 0);
 

@@ -59,6 +59,8 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let [h1, leader, h3, h4, h5] = hosts.all();
     start_and_upgrade(&hosts);
+    leader.stop_agent();
+    leader.restart_agent_with_failpoints("identity.write.after=abort");
     let id = leader.run(&format!("cat {}", leader.file("agent/node-id").display())).stdout;
     let is_leader = format!(
         "portolan operator raft list-peers | grep '^h2 .* leader ' ||
@@ -68,25 +70,9 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
     let load = Load::start(vec![h1, h3, h4, h5], h4);
 
     std::thread::scope(|scope| {
-        let (key, pid) = (leader.file("agent/identity.json"), leader.file("agent.pid"));
-        let watch = format!(
-            "pid=$(cat {}); touch /run/watching; until [ -e {} ]; do :; done; kill -KILL $pid",
-            pid.display(),
-            key.display()
-        );
-        let killing = scope.spawn(move || leader.run(&watch));
-        leader.wait_for_success("test -e /run/watching", seconds(10));
         let conversion = scope.spawn(|| h1.run("portolan secure -yes"));
-        killing.join().unwrap();
         leader.wait_for_agent();
-        // On a busy machine, the leader may do its part before the signal comes.
-        let what = "the conversion waits for the leader, or is complete";
-        wait_until(
-            what,
-            seconds(20),
-            || h3.try_run("portolan node ls"),
-            |list| list.contains("conversion is not complete") || conversion.is_finished(),
-        );
+        h3.wait_for_text("portolan node ls", "conversion is not complete", seconds(20));
         leader.restart_agent();
         conversion.join().unwrap();
     });

@@ -17,17 +17,19 @@ async fn own_id(etcdctl: &Etcdctl) -> String {
     hex(&etcdctl.json(&["endpoint", "status"]).await[0]["Status"]["header"]["member_id"])
 }
 
-/// Repeats a command that is refused while a member answers slowly, as on a loaded machine.
+/// Repeats a command while it is refused because a member is new to the others. Any other error fails the test.
 pub(super) async fn insist(etcdctl: &Etcdctl, args: &[&str]) -> String {
-    until(&format!("etcdctl {args:?} succeeds"), LIMIT, || async {
-        // An attempt that has timed out may have made the change.
-        let is_done = |error: &str| {
-            error.ends_with("member not found") || error.ends_with("a learner member")
-        };
-        etcdctl.run(args, "").await.map_or_else(|error| is_done(&error).then_some(error), Some)
-    })
-    .await
-    .0
+    let is_too_early = |error: &str| {
+        error.ends_with("unhealthy cluster") || error.ends_with("in sync with leader")
+    };
+    let probe = || async {
+        match etcdctl.run(args, "").await {
+            Ok(output) => Some(output),
+            Err(error) if is_too_early(&error) => None,
+            Err(error) => panic!("etcdctl {args:?}: {error}"),
+        }
+    };
+    until(&format!("etcdctl {args:?} succeeds"), LIMIT, probe).await.0
 }
 
 #[tokio::test]
