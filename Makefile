@@ -1,11 +1,11 @@
 # What a person needs: run, test, bench, lint, demo. Everything else is cargo.
 # `make setup` is part of each of them: it installs the system packages that are missing and
-# compiles RocksDB once into a cache outside the clone.
+# puts RocksDB into a cache outside the clone.
 
 CARGO ?= cargo
 SHELL := /bin/bash
 
-# Runs the process tests whose names follow, one at a time. `make test` runs each of them too, in a shorter form.
+# Runs the process tests whose names follow, one at a time. `make test` or `make test-hosts` runs each of them too, in a shorter form.
 LONG = .ci/nextest run --workspace --locked --test all --profile long --no-capture
 # The same against the release program, with the limits on time that `make test` only prints.
 MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
@@ -13,7 +13,7 @@ MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/po
 PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
-.PHONY: run package image test bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
+.PHONY: run package image test test-hosts bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
 .PHONY: datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
@@ -31,12 +31,17 @@ package: build ## Debian packages in target/package
 image: build ## a container image for `docker load`, in target/package
 	.ci/image
 
+# With the examples, cargo chooses the features that the tests have, so `make test` goes on with this build.
 run: setup ## one server with temporary data on loopback: HTTP 8500, DNS 8600
-	.ci/progress $(CARGO) build --locked --profile quick
-	target/quick/portolan agent --dev
+	@.ci/dependencies --cached
+	.ci/progress $(CARGO) build --locked --workspace --bin portolan --examples
+	target/debug/portolan agent --dev
 
-test: setup ## everything that CI runs
+test: setup ## the linters, and all tests that need no root
 	.ci/test
+
+test-hosts: setup ## the other tests, as root: network namespaces, Docker Engines, virtual machines
+	.ci/test hosts
 
 lint: setup ## shellcheck, formatting, clippy and documentation, changing nothing
 	.ci/shellcheck
@@ -168,7 +173,7 @@ encryption: build ## five nodes under a key that changes every 10 s, for five mi
 
 pool: setup ## simulated pools of 1,000 and of 5,000 members: up to 18 minutes for each, 6 GB
 	PORTOLAN_POOL_MEMBERS=$${MEMBERS:-1000,5000} PORTOLAN_POOL_LOSS=$${LOSS:-0,10,100} \
-	$(CARGO) test --release --locked --lib gossip::sim::the_dead -- --nocapture
+	$(CARGO) test --release --locked -p portolan-gossip sim::the_dead -- --nocapture
 
 # openraft's own validation takes more than a third of a seed's time; the seeds of `make test` keep it.
 simulate: setup ## servers on simulated disks and networks, from seeds: FROM, SEEDS, JOBS

@@ -1,6 +1,6 @@
 //! Runs Docker's own overlay network with our servers as its store, and kills the leader midway.
 //!
-//! It needs root, `tests/peers/get --clients`, and a kernel with network namespaces. Without one of
+//! It needs root, `tests/peers/get --docker`, and a kernel with network namespaces. Without one of
 //! them it is reported as skipped.
 
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ impl Hosts {
     async fn create() -> Result<Self, String> {
         let wanted = [peers().join("usr/sbin/dockerd"), peers().join("usr/bin/docker")];
         if let Some(missing) = wanted.iter().find(|path| !path.exists()) {
-            return Err(format!("no {} (tests/peers/get --clients)", missing.display()));
+            return Err(format!("no {} (tests/peers/get --docker)", missing.display()));
         }
         let tools = "command -v containerd runc busybox ip nsenter && [ $(id -u) = 0 ]";
         let tools = Command::new("sh").args(["-c", tools]).output().await.expect("sh starts");

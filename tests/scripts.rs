@@ -1,6 +1,6 @@
 //! Runs the scenarios that are scripts, so that one runner schedules and reports all tests.
 //!
-//! The first lines of each script say what it tests. It gets the program under test as its argument.
+//! The first lines of each script say what it tests. It gets the program under test as its first argument.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ macro_rules! scenarios {
             $(#[test]
             fn $name() {
                 let script = concat!("tests/hosts/", stringify!($name));
-                super::run_on_hosts(std::path::Path::new(script), &$variables);
+                super::run_on_hosts(std::path::Path::new(script), &[], &$variables);
             })*
         }
     };
@@ -63,7 +63,7 @@ fn every_script_for_hosts_is_run() {
 
 #[test]
 fn the_helm_chart() {
-    run(Path::new(".ci/charts"), &[]);
+    run(Path::new(".ci/charts"), &[], &[]);
 }
 
 /// What earlier releases stored and offered still works.
@@ -73,38 +73,50 @@ mod released {
     #[test]
     fn check() {
         let Some(script) = shared_input("released/check") else { return };
-        run(&script, &[]);
+        run(&script, &[], &[]);
+    }
+
+    #[test]
+    fn protocols() {
+        let Some(script) = shared_input("released/protocols") else { return };
+        run(&script, &[], &[]);
     }
 
     #[test]
     fn hosts() {
         let Some(script) = shared_input("released/hosts") else { return };
-        run_on_hosts(&script, &[]);
+        run_on_hosts(&script, &[], &[]);
     }
 
     #[test]
     fn fleet() {
         let Some(script) = shared_input("released/fleet") else { return };
-        run_on_hosts(&script, &[]);
+        run_on_hosts(&script, &["42155b5"], &[]);
+    }
+
+    #[test]
+    fn fleet_with_backups() {
+        let Some(script) = shared_input("released/fleet") else { return };
+        run_on_hosts(&script, &["2b8c2bd"], &[]);
     }
 }
 
 /// Runs a script that boots test hosts, if this machine has all that they are made of.
-fn run_on_hosts(script: &Path, variables: &[(&str, &str)]) {
+fn run_on_hosts(script: &Path, arguments: &[&str], variables: &[(&str, &str)]) {
     let has_all = "[ $(id -u) = 0 ] || { echo this needs root; exit 1; }
         exec 2>&1; for version in 28 26 20; do tests/hosts/engines has $version; done; tests/hosts/debian has";
     let answer = Command::new("sh").args(["-ec", has_all]).current_dir(ROOT).output().unwrap();
     if !answer.status.success() {
         return skip(&script.display().to_string(), String::from_utf8_lossy(&answer.stdout).trim());
     }
-    run(script, variables);
+    run(script, arguments, variables);
 }
 
 /// Runs a script in the project's root. A variable that the caller has set wins over `variables`.
-fn run(script: &Path, variables: &[(&str, &str)]) {
+fn run(script: &Path, arguments: &[&str], variables: &[(&str, &str)]) {
     let program: PathBuf = program().canonicalize().expect("the program under test exists");
     let mut command = Command::new(Path::new(ROOT).join(script));
-    command.arg(program).current_dir(ROOT).stdin(Stdio::null());
+    command.arg(program).args(arguments).current_dir(ROOT).stdin(Stdio::null());
     command.envs(variables.iter().copied().filter(|(name, _)| setting(name).is_none()));
     let status = command.status().expect("the script starts");
     assert!(status.success(), "{}: {status}", script.display());
