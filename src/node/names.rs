@@ -56,7 +56,7 @@ impl Answering {
         let dns = started.inspect_err(warn).ok()?;
         if let Some(overlay) = overlay {
             let preparing = dns.clone();
-            overlay.before_connecting(move |sandbox| {
+            overlay.before_start(move |sandbox| {
                 let dns = preparing.clone();
                 async move { dns.prepare(sandbox).await }.boxed()
             });

@@ -214,13 +214,15 @@ impl Overlay {
         if connected.is_err() {
             drop(self.disconnect(&id).await); // the first error says more
         }
+        if connected.is_ok() {
+            self.prepare(container).await;
+        }
         unfinished.id = None;
         connected
     }
 
     /// Connects a container that has an address, and returns what the plugin has to know.
     async fn connect(&self, id: &str, container: &Path, interface: (&str, Ipv4Net)) -> Outcome {
-        self.prepare(container.to_owned()).await;
         let kernel = &self.inner.kernel;
         let mtu = kernel.mtu().await?;
         let _lock = self.inner.kernel_lock.lock().await;

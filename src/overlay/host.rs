@@ -106,9 +106,9 @@ impl Overlay {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Makes each container wait for `prepare` before it is connected to a network. `prepare` gets the path of the
-    /// container's network namespace. Only the first call counts.
-    pub fn before_connecting(
+    /// Makes the start of each container in a network wait for `prepare`, which gets the path of the container's
+    /// network namespace. Only the first call counts.
+    pub fn before_start(
         &self,
         prepare: impl Fn(PathBuf) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) {

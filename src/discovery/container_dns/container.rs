@@ -1,7 +1,7 @@
 //! Serves one container, from the creation of its network to its end.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, MaybeDone, join_all, maybe_done, pending};
 use parking_lot::Mutex;
 use support::failpoint;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::handover::{Handover, give, namespace_id};
-use super::redirect::{ANSWERING_MAX, Redirection, Substitute, stand_by};
+use super::redirect::{ANSWERING_MAX, DNS_PORT, Redirection, Substitute, stand_by};
 use super::relay::{Answers, ContainerNames, Listeners, Relay};
 use super::resolv_conf::resolvers;
 
@@ -34,7 +34,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a new container is expected to get a network. Its engine takes some 50 ms to connect it,
 /// or seconds on a busy host, and then starts its first process.
 const NEW_TIME: Duration = Duration::from_secs(10);
-/// How often a new container is looked at until its namespace is mounted, and then until it has a route.
+/// How often a new container is looked at until its namespace is mounted and has `lo`, and then until it has a route.
 const MOUNT_PAUSE: Duration = Duration::from_millis(2);
 const ROUTE_PAUSE: Duration = Duration::from_millis(10);
 /// How often it is looked at after that. A container may have no network on purpose.
@@ -84,6 +84,8 @@ pub(super) struct Channels {
     pub(super) resolv_conf: watch::Receiver<Option<PathBuf>>,
     /// Is set when the questions are redirected, or that has failed.
     pub(super) is_prepared: watch::Sender<bool>,
+    /// Is notified when a network is about to be connected.
+    pub(super) connecting: Arc<Notify>,
 }
 
 /// Answers the questions of the container whose network namespace is, or will be, mounted at
@@ -102,6 +104,7 @@ pub(super) async fn serve(place: &Path, mut channels: Channels, shared: Shared) 
         }
         found = tokio::select! {
             namespace = wait_for_network(place, &shared) => namespace,
+            () = channels.connecting.notified() => open(place, &shared),
             () = shutdown.wait() => None,
         };
     }
@@ -132,23 +135,25 @@ async fn redirect(
             return End::Ended;
         }
         if !has_network && start.elapsed() > NEW_TIME {
+            channels.is_prepared.send_replace(false);
             close(container).await;
             return End::NoNetwork;
         }
-        let file = channels.resolv_conf.borrow_and_update().clone();
+        // The file may name a resolver that a container without a network runs itself.
+        let file = channels.resolv_conf.borrow_and_update().clone().filter(|_| has_network);
         let inside = (Arc::from(place), namespace.clone());
         let updated = update(container, inside, file.as_deref(), shared).await;
         channels.is_prepared.send_replace(true);
         let pause = if updated.is_ok() { RENEW_INTERVAL } else { RETRY_PAUSE };
         container = updated.inspect_err(|error| shared.warn(error)).ok();
         let answering = async {
-            while !has_network && container.is_some() {
-                has_network = namespace.run(|| Ok(has_route())).await.unwrap_or(false);
-                if !has_network {
-                    sleep(ROUTE_PAUSE).await;
-                }
+            if has_network || container.is_none() {
+                return answer(container.as_mut()).await;
             }
-            answer(container.as_mut()).await;
+            while !namespace.run(|| Ok(has_route())).await.unwrap_or(false) {
+                sleep(ROUTE_PAUSE).await;
+            }
+            has_network = true; // the next round adds the resolvers that need a network
         };
         tokio::select! {
             () = sleep(pause) => {}
@@ -181,7 +186,16 @@ async fn wait_for_mount(place: &Path, shared: &Shared) -> Option<Namespace> {
     {
         sleep(MOUNT_PAUSE).await;
     }
-    open(place, shared)
+    let namespace = open(place, shared)?;
+    // A listener that is bound while `lo` is down would answer from a wrong address for good.
+    while matches!(namespace.run(|| Ok(has_loopback())).await, Ok(false)) {
+        if start.elapsed() > NEW_TIME {
+            drop(namespace);
+            return wait_for_network(place, shared).await;
+        }
+        sleep(MOUNT_PAUSE).await;
+    }
+    Some(namespace)
 }
 
 /// Waits until a container without a network gets one. Returns `None` if it has ended.
@@ -199,6 +213,12 @@ async fn wait_for_network(place: &Path, shared: &Shared) -> Option<Namespace> {
 fn open(place: &Path, shared: &Shared) -> Option<Namespace> {
     let is_container = matches!(Found::at(place), Ok(Found::Container));
     is_container.then(|| Namespace::open(place, shared.visitor.clone()).ok())?
+}
+
+/// Whether `lo` is up in the network namespace of this thread. This sends no packet.
+fn has_loopback() -> bool {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
+    socket.and_then(|socket| socket.connect((Ipv4Addr::LOCALHOST, DNS_PORT))).is_ok()
 }
 
 /// Whether there is a route to another host in the network namespace of this thread. Interfaces

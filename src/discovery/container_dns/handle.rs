@@ -12,7 +12,7 @@ use base::limits::INSPECTIONS_MAX;
 use base::netns::Found;
 use dns::LocalNames;
 use futures::FutureExt as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::container::{Channels, Shared, serve};
@@ -128,6 +128,7 @@ impl ContainerDns {
 struct Known {
     resolv_conf: watch::Sender<Option<PathBuf>>,
     is_prepared: watch::Receiver<bool>,
+    connecting: Arc<Notify>,
 }
 
 impl Known {
@@ -163,7 +164,9 @@ impl Containers {
                         self.add(&namespace);
                     }
                     Report::Starting(namespace, flag) => {
-                        drop(flag.send(self.add(&namespace).is_prepared.clone())); // the start has gone on
+                        let known = self.add(&namespace);
+                        known.connecting.notify_one();
+                        drop(flag.send(known.is_prepared.clone())); // the start has gone on
                     }
                 },
                 _ = ticks.tick() => self.compare(),
@@ -229,9 +232,11 @@ impl Containers {
             let (sender, resolv_conf) = watch::channel(None);
             let (is_prepared, receiver) = watch::channel(false);
             let (namespace, shared) = (namespace.to_owned(), shared.clone());
-            let channels = Channels { resolv_conf, is_prepared };
+            let connecting = Arc::<Notify>::default();
+            let channels =
+                Channels { resolv_conf, is_prepared, connecting: Arc::clone(&connecting) };
             tasks.spawn(async move { serve(&namespace, channels, shared).await });
-            Known { resolv_conf: sender, is_prepared: receiver }
+            Known { resolv_conf: sender, is_prepared: receiver, connecting }
         })
     }
 }

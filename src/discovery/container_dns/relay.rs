@@ -109,14 +109,9 @@ impl Listeners {
         let at = SocketAddr::new(listener, 0);
         let open = move || {
             let udp = socket(at, Type::DGRAM)?;
-            let tcp = socket(at, Type::STREAM)?;
-            if at.is_ipv4() {
-                // The interface `lo` of a new container may still be down.
-                udp.set_freebind_v4(true)?;
-                tcp.set_freebind_v4(true)?;
-            }
             udp.set_recv_buffer_size(QUEUE_BYTES)?;
             udp.bind(&at.into())?;
+            let tcp = socket(at, Type::STREAM)?;
             tcp.bind(&at.into())?;
             tcp.listen(BACKLOG)?;
             Ok(Self { udp, tcp })

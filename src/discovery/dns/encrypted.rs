@@ -73,7 +73,8 @@ struct Load {
     all_questions: usize,
 }
 
-struct Handler<C>(Arc<Connection<C>>);
+/// Has the address of the relay, because another process may have connected before the port was closed.
+struct Handler<C>(Arc<Connection<C>>, SocketAddr);
 
 /// Serves a connection until it ends, is idle, has to make room, or the shutdown signal comes.
 pub(super) async fn serve_connection<C: Catalog>(
@@ -137,7 +138,8 @@ impl<C: Catalog> Connection<C> {
         let (settings, (listener, mut inner)) = (Arc::new(settings), private_pair().await?);
         client.set_nodelay(true)?;
         // Dropping it ends its tasks.
-        let mut hickory = hickory_server::Server::new(Handler(Arc::clone(self)));
+        let mut hickory =
+            hickory_server::Server::new(Handler(Arc::clone(self), inner.local_addr()?));
         if how.is_https {
             let path = PATH.to_owned();
             hickory.register_https_listener_with_tls_config(
@@ -255,7 +257,8 @@ impl<C: Catalog> RequestHandler for Handler<C> {
         request: &Request,
         mut responder: R,
     ) -> ResponseInfo {
-        let message = self.0.resolve(request.as_slice()).await;
+        let is_of_relay = request.src() == self.1;
+        let message = if is_of_relay { self.0.resolve(request.as_slice()).await } else { None };
         let mut builder = MessageResponseBuilder::from_message_request(request);
         let sent = if let Some(it) = &message {
             if let Some(edns) = &it.edns {
