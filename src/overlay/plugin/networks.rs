@@ -108,7 +108,6 @@ impl Overlay {
                 state.update_network(&network);
                 state.unconfirmed_networks.insert(request.id.clone());
             }
-            state.removals.remove(&network.number);
             state.engine_networks.insert(request.id, network.number);
         })?;
         self.compare_networks();

@@ -24,6 +24,8 @@ use crate::{cni, ipv6};
 const GATEWAY: &str = "com.docker.network.gateway";
 /// How long a new network waits for those that the agent is creating in the Engine again.
 const RETURN_WAIT: Duration = Duration::from_secs(2);
+/// How long a new network waits for the removal of an earlier one. That is time enough for an election.
+const REMOVAL_WAIT: Duration = Duration::from_secs(10);
 /// How many subnets the Engine may hold without a network. Before version 28, it asks for another one
 /// as long as a route of the host covers them.
 const UNNAMED_MAX: usize = 16;
@@ -94,6 +96,11 @@ impl Overlay {
         subnet: Option<Ipv4Net>,
         options: &NetworkOptions,
     ) -> Result<NetworkRecord, String> {
+        // A removal decides whether the name and the subnet of its network are free.
+        self.wait_until(REMOVAL_WAIT, || self.removals().is_empty()).await;
+        if !self.removals().is_empty() {
+            return Err("the cluster's store has not answered the removal of another network yet; try again".to_owned());
+        }
         self.wait_until(RETURN_WAIT, || self.returning().is_empty()).await;
         let networks = self.directory().networks().await.map_err(|error| text(&error))?;
         let unnamed = networks.iter().filter(|it| it.name.is_empty() && it.host == self.host());

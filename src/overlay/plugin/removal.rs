@@ -54,10 +54,6 @@ impl Overlay {
         self.inner.state.lock().removals.keys().copied().collect()
     }
 
-    fn is_being_removed(&self, number: u32) -> bool {
-        self.inner.state.lock().removals.contains_key(&number)
-    }
-
     /// Repeats the removals that the store has not answered, also those of an earlier process. Never returns.
     pub(crate) async fn repeat_removals(self) {
         loop {
@@ -78,16 +74,17 @@ impl Overlay {
         if let Err(DirectoryError::Unavailable(_)) = removed {
             return;
         }
-        self.note(|state| state.removals.remove(&number));
-        if let Err(why) = removed {
+        if let Err(why) = &removed {
             tracing::info!(name, %why, "a network that was removed here comes back");
             self.ask_to_return(number);
         }
+        self.note(|state| state.removals.remove(&number));
+        self.compare_networks();
     }
 
     async fn remove_from_cluster(&self, number: u32, name: &str) -> directory::Result<()> {
-        if !self.is_being_removed(number) {
-            return Ok(());
+        if self.state().has_in_engine(number) {
+            return Err(refused("the Engine has the network again"));
         }
         // The Engine has no containers in it, so its connections have ended, announced or not.
         let ended = self.engine_endpoints().into_iter().filter(|(_, of)| *of == Some(number));
@@ -109,9 +106,6 @@ impl Overlay {
             |owner: &str| members.contains(owner) && !hosts.iter().any(|it| it.0 == owner);
         if owners.others().into_iter().any(is_away) {
             return Err(refused("a host with addresses in the network is away"));
-        }
-        if !self.is_being_removed(number) {
-            return Ok(()); // a user has created it again
         }
         self.directory().remove_unused(&network, self.host()).await
     }
