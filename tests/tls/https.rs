@@ -47,6 +47,7 @@ async fn an_agent_with_only_https_serves_clients_and_names_each_failure() {
     setup.until_printed("watch", "-type=checks -state=passing", "\"own\"").await;
     setup.failures_have_a_cause().await;
     setup.a_waiting_read_holds_up_no_other_stream().await;
+    setup.a_refusal_over_http2_keeps_its_status();
     setup.files_of_openssl_are_accepted().await;
     setup.dig_gets_records();
     setup.certificates_follow_their_files().await;
@@ -103,6 +104,32 @@ impl Setup {
         let alert = http.raw(&hello.concat()).await.unwrap();
         assert!(alert.as_bytes().ends_with(&[2, 70]), "not protocol_version: {alert:?}");
         until_logged(agent, "protocol version is too old").await;
+    }
+
+    fn a_refusal_over_http2_keeps_its_status(&self) {
+        let [certificate, key, body] =
+            ["cli.pem", "cli.key", "body"].map(|name| self.ca.path(name));
+        std::fs::write(&body, vec![b'a'; 2 << 20]).unwrap();
+        for expect in ["Expect:", "Expect: 100-continue"] {
+            let mut curl = std::process::Command::new("curl");
+            curl.args([
+                "-sk",
+                "--noproxy",
+                "*",
+                "-o",
+                "/dev/null",
+                "-w",
+                "%{http_version} %{http_code} %{exitcode}",
+                "-H",
+                expect,
+            ]);
+            curl.args(["--cert", &certificate, "--key", &key, "-T", &body]);
+            let output = curl
+                .arg(format!("https://{}:8501/v1/status/leader", self.agent.address()))
+                .output()
+                .unwrap();
+            assert_eq!(String::from_utf8_lossy(&output.stdout), "2 405 0", "{expect}");
+        }
     }
 
     async fn a_waiting_read_holds_up_no_other_stream(&self) {

@@ -219,8 +219,7 @@ where
         let response = Box::pin(answer(request));
         async move {
             let response = response.await.map(|body| if has_body { body } else { Body::empty() });
-            // An unread rest would reset the stream, and curl would then drop the answer.
-            rest.discard().await;
+            rest.discard_stream().await;
             Ok::<_, Infallible>(response.map(|body| Answer::new(body, streams, wait)))
         }
     });

@@ -2,8 +2,7 @@
 //!
 //! Many answers don't depend on the body. If it was not read to its end, the next bytes of the
 //! connection belong to it, and must not be treated as another request. As in Go's server, a short
-//! rest is discarded before the answer is sent, and after a long one the connection is closed. With HTTP/2,
-//! only the stream is reset then.
+//! rest is discarded before the answer is sent, and after a long one the connection is closed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::EXPECT;
 use axum::http::{Method, Request};
+use base::limits::REFUSED_BODY_BYTES_MAX;
 use futures::StreamExt as _;
 use hyper::body::{Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
@@ -74,6 +74,16 @@ impl RequestBody {
     /// Discards what the handler has left. Returns false if that is too much, so that the
     /// connection must be closed after the answer.
     pub(super) async fn discard(self) -> bool {
+        self.discard_up_to(DISCARDED_BYTES_MAX).await
+    }
+
+    /// The same for HTTP/2. There, a rest would reset the stream, and curl would then drop the answer. No client waits
+    /// to be asked for its body, because this server never asks.
+    pub(super) async fn discard_stream(self) {
+        Self { is_held_back: false, ..self }.discard_up_to(REFUSED_BODY_BYTES_MAX).await;
+    }
+
+    async fn discard_up_to(self, bytes_max: usize) -> bool {
         let Some(rest) = self.rest else { return true };
         let rest = std::mem::replace(&mut *rest.lock(), Rest::Nothing);
         let body = match rest {
@@ -87,7 +97,7 @@ impl RequestBody {
             while let Some(part) = parts.next().await {
                 let Ok(part) = part else { return false };
                 length += part.len();
-                if length > DISCARDED_BYTES_MAX {
+                if length > bytes_max {
                     return false;
                 }
             }
