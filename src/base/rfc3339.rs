@@ -19,7 +19,11 @@ pub struct InvalidTime;
 ///
 /// If the text lacks a date, a time of day or an offset.
 pub fn parse(text: &str) -> Result<u64, InvalidTime> {
-    let pieces = Pieces::parse(text).ok().ok_or(InvalidTime)?;
+    // jiff also reads the shorter forms of ISO 8601, and names of zones.
+    let is_plain = text.as_bytes().get(16) == Some(&b':')
+        && text.as_bytes()[13] == b':'
+        && !text.ends_with(']');
+    let pieces = Pieces::parse(text).ok().filter(|_| is_plain).ok_or(InvalidTime)?;
     let (time, offset) = pieces.time().zip(pieces.to_numeric_offset()).ok_or(InvalidTime)?;
     let local = pieces.date().to_datetime(time).duration_since(EPOCH);
     let utc = local - SignedDuration::from_secs(offset.seconds().into());
@@ -47,7 +51,14 @@ mod tests {
         ] {
             assert_eq!(format(parse(text).unwrap()), written);
         }
-        for text in ["", "2026-01-02", "2026-01-02T13:23:37", "2026-13-02T13:23:37Z"] {
+        for text in [
+            "",
+            "2026-01-02",
+            "2026-01-02T13Z",
+            "2026-01-02T13:23:37Z[UTC]",
+            "2026-01-02T13:23:37",
+            "2026-13-02T13:23:37Z",
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

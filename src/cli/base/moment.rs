@@ -1,7 +1,7 @@
 //! The times of `--since` and `--until`.
 
 use base::go_format::parse_duration_nanos;
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
@@ -28,8 +28,14 @@ fn parse_at(text: &str, now: Timestamp) -> Option<Timestamp> {
     if let Ok(nanos) = parse_duration_nanos(text) {
         return now.checked_sub(SignedDuration::from_nanos(nanos)).ok();
     }
-    let local = || TimeZone::system().to_timestamp(text.parse::<DateTime>().ok()?).ok();
-    text.parse().ok().or_else(local)
+    let civil =
+        text.parse::<DateTime>().or_else(|_| Date::strptime("%Y-%m-%d", text).map(DateTime::from));
+    let local = || TimeZone::system().to_timestamp(civil.ok()?).ok();
+    // People write the last day for "never", and a `Timestamp` ends just before it.
+    text.parse()
+        .ok()
+        .or_else(local)
+        .or_else(|| text.starts_with("9999-12-3").then_some(Timestamp::MAX))
 }
 
 #[cfg(test)]
@@ -46,6 +52,7 @@ mod tests {
             ("2013-01-02T13:23:37Z", Some(1_357_133_017_000)),
             ("2013-01-02T14:23:37.5+01:00", Some(1_357_133_017_500)),
             ("2013-01-02T13:23Z", Some(1_357_132_980_000)),
+            ("9999-12-31T23:59:59Z", Some(Timestamp::MAX.as_millisecond())),
             ("yesterday", None),
             ("2013-13-02", None),
             ("", None),
@@ -53,6 +60,7 @@ mod tests {
             assert_eq!(parse_at(text, now).map(Timestamp::as_millisecond), millis, "{text}");
         }
         let local = |text| parse_at(text, now).unwrap();
+        assert_eq!(local("2013-1-2"), local("2013-01-02"));
         assert_eq!(
             local("2013-01-02T00:01").duration_since(local("2013-01-02")),
             SignedDuration::from_mins(1)
