@@ -199,8 +199,8 @@ power: build ## 100 power cuts of one server, and 100 of three
 jepsen-planted: setup ## every planted bug: what found it, and after how many seeds
 	.ci/planted
 
-bench: setup ## side by side with the real Consul, etcd and ZooKeeper: throughput, latency, memory
-	$(CARGO) build --release --locked -p portolan -p portolan-bench
+bench: build ## side by side with the real Consul, etcd and ZooKeeper: throughput, latency, memory
+	$(CARGO) build --release --locked -p portolan-bench
 	.ci/peers
 	target/release/portolan-bench $(BENCH)
 

@@ -20,7 +20,7 @@ fn running_containers_get_more_interfaces() {
     h2.start_agent(&format!("-retry-join={} -client=0.0.0.0", h1.address()));
     h1.wait_for_success("portolan network create shop", seconds(30));
     for host in hosts.all() {
-        host.wait_for_success("docker network inspect shop", seconds(5));
+        host.wait_for_network("shop", seconds(5));
     }
     h1.run("docker run -d --name web box:1 sleep 1000");
     h1.run("docker run -d --name other box:1 sleep 1000");

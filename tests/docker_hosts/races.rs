@@ -35,6 +35,6 @@ fn a_removal_outlasts_an_outage_of_the_store_and_a_crash(server: &Host, host: &H
     server.wait_for_success(is_gone, seconds(30));
     // The agent has compared the Engine's networks with the store by the time that this one is there.
     server.run("portolan network create later");
-    host.wait_for_success("docker network inspect later", seconds(30));
+    host.wait_for_network("later", seconds(30));
     assert!(!host.try_run("docker network inspect yard").succeeded());
 }

@@ -12,7 +12,7 @@ fn a_change_just_after_a_restore_does_not_hide_it() {
     h2.start_agent(&format!("-retry-join={}", h1.address()));
     h1.wait_for_success("portolan network create shop", seconds(30));
     for host in hosts.all() {
-        host.wait_for_success("docker network inspect shop", seconds(10));
+        host.wait_for_network("shop", seconds(10));
     }
     let start = |name: &str| format!("docker run -d --name {name} --network shop box:1 sleep 1000");
     let has_name = |name: &str, expected: bool| {

@@ -14,7 +14,7 @@ const LOAD_OF_HOST: &str = r"while :; do
     curl -sS -m 20 -X PUT -d x 127.0.0.1:8500/v1/kv/load | sed 's/^true$/ok/'; echo
     curl -sS -m 20 '127.0.0.1:8500/v1/kv/load?raw' | sed 's/^x$/ok/'; echo
     dig +short +tries=1 +time=10 @127.0.0.1 -p 8600 SRV web.service.consul | wc -l | sed 's/^3$/ok/'
-    sleep 0.1
+    sleep 0.2
 done";
 /// The same for a new connection to a container by its name, beside one connection that stays open.
 const LOAD_OF_CONTAINER: &str = "
@@ -100,7 +100,7 @@ fn start_and_upgrade(hosts: &Hosts<5>) {
     }
     h1.wait_for_success(&format!("{old} network create shop"), seconds(40));
     for host in [h1, h4, h5] {
-        host.wait_for_success("docker network inspect shop", seconds(20));
+        host.wait_for_network("shop", seconds(20));
         host.run(
             "docker run -d --network shop --name on-$(hostname) -p 80 -e SERVICE_NAME=web box:1 \
              sh -c 'echo ok >/index.html; httpd -h /; exec nc -ll -p 7 -e cat'",

@@ -94,7 +94,7 @@ async fn run_seed(seed: u64, planted: Option<String>) -> anyhow::Result<Result<O
     if let Some(bug) = planted {
         command.env("PORTOLAN_PLANTED", bug);
     }
-    let started = portolan::time::now();
+    let started = base::time::now();
     let Ok(output) = tokio::time::timeout(SEED_TIMEOUT, command.output()).await else {
         return Ok(Err(format!("timed out after {SEED_TIMEOUT:?}")));
     };

@@ -26,7 +26,7 @@ pub(crate) async fn wait_until_available(
     shared: &SharedState,
     timeout: Duration,
 ) -> Result<(), String> {
-    let deadline = portolan::time::now() + timeout;
+    let deadline = base::time::now() + timeout;
     for (number, handle) in shared.running_servers() {
         loop {
             let key = format!("serves/{number}");
@@ -43,7 +43,7 @@ pub(crate) async fn wait_until_available(
             if matches!(outcome, Outcome::Ok(_)) {
                 break;
             }
-            if portolan::time::now() > deadline {
+            if base::time::now() > deadline {
                 let status = handle.0.status();
                 return Err(format!("server {number} is not available: {outcome:?}, {status:?}"));
             }
@@ -58,7 +58,7 @@ pub(crate) async fn wait_until_converged(
     shared: &SharedState,
     timeout: Duration,
 ) -> Result<(), String> {
-    let deadline: Instant = portolan::time::now() + timeout;
+    let deadline: Instant = base::time::now() + timeout;
     loop {
         let mut seen = Vec::new();
         for (number, (replica, _)) in shared.running_servers() {
@@ -69,7 +69,7 @@ pub(crate) async fn wait_until_converged(
         if same && seen.iter().all(|(_, committed, digest)| digest.applied == *committed) {
             return Ok(());
         }
-        if portolan::time::now() > deadline {
+        if base::time::now() > deadline {
             return Err(format!("the servers did not converge: {seen:?}"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use portolan::replica::ClusterStatus;
 use raft::sim::World;
+use server::replica::ClusterStatus;
 
 use crate::shared::SharedState;
 
@@ -80,7 +80,7 @@ async fn isolate(world: &World, shared: &SharedState, isolated: u64) {
 
 /// Waits until all servers are voters and agree on a leader.
 async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, String> {
-    let deadline = portolan::time::now() + STABLE_TIMEOUT;
+    let deadline = base::time::now() + STABLE_TIMEOUT;
     loop {
         let all = statuses(shared);
         let all_are_voters = |status: &ClusterStatus| {
@@ -91,7 +91,7 @@ async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, Stri
         {
             return Ok(leadership);
         }
-        if portolan::time::now() > deadline {
+        if base::time::now() > deadline {
             return Err(format!("not every server has a vote: {all:?}"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use portolan::model::{
+use ::server::replica::Replica;
+use base::model::{
     Answer as Stored, Behavior, Command, Consistency, Index, KvEntry, KvOp, KvVerb, Query, Read,
     ReadOptions, Reply, SessionId, SessionSpec, Unavailable, Written,
 };
-use portolan::replica::Replica;
+use bytes::Bytes;
 use portolan_jepsen::history::{Action, Answer, Condition, Level, Outcome, Write};
 use uuid::Uuid;
 

@@ -125,7 +125,7 @@ impl FormatTime for VirtualTime {
         if tokio::runtime::Handle::try_current().is_err() {
             return Ok(());
         }
-        write!(writer, "{:8.3}", self.0.get_or_init(portolan::time::now).elapsed().as_secs_f64())
+        write!(writer, "{:8.3}", self.0.get_or_init(base::time::now).elapsed().as_secs_f64())
     }
 }
 
@@ -154,7 +154,7 @@ fn run(
     jobs: usize,
     until_found: bool,
 ) -> anyhow::Result<ExitCode> {
-    let started = portolan::time::now();
+    let started = base::time::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let program = std::env::args().next().unwrap_or_default();
     let totals =

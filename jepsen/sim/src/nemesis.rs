@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan::model::{MemberList, MemberStatus};
+use base::model::{MemberList, MemberStatus};
 use raft::sim::{DiskFaults, LinkSpeed, World};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -88,13 +88,13 @@ impl Nemesis {
     pub(crate) async fn inject_faults(&mut self) -> Result<(), String> {
         let (latency, stalls) = (self.plan.latency, self.plan.stalls);
         self.world.net.set_speed(LinkSpeed { latency, jitter: latency * 2, stalls });
-        let deadline = portolan::time::now() + self.plan.fault_duration;
+        let deadline = base::time::now() + self.plan.fault_duration;
         let mut next = self.random_time_within(self.plan.pause);
-        while portolan::time::now() < deadline {
+        while base::time::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50)).await;
             self.restart_faulty_servers().await?;
             self.apply_due_repairs().await?;
-            if portolan::time::now() >= next {
+            if base::time::now() >= next {
                 let fault = self.plan.faults[self.rng.random_range(0..self.plan.faults.len())];
                 self.inject(fault).await?;
                 next = self.random_time_within(self.plan.pause);
@@ -286,7 +286,7 @@ impl Nemesis {
     }
 
     async fn apply_due_repairs(&mut self) -> Result<(), String> {
-        let now = portolan::time::now();
+        let now = base::time::now();
         let (due, later) = self.repairs.drain(..).partition(|(at, _)| *at <= now);
         self.repairs = later;
         let due: Vec<(Instant, Repair)> = due;
@@ -357,6 +357,6 @@ impl Nemesis {
     }
 
     fn random_time_within(&mut self, span: Duration) -> Instant {
-        portolan::time::now() + span.mul_f64(self.rng.random_range(0.0..1.0))
+        base::time::now() + span.mul_f64(self.rng.random_range(0.0..1.0))
     }
 }

@@ -40,7 +40,7 @@ pub(crate) async fn search(search: &Search) -> anyhow::Result<(usize, usize)> {
     let (mut planted, mut found) = (0, 0);
     for bug in BUGS.iter().filter(is_selected) {
         planted += 1;
-        let started = portolan::time::now();
+        let started = base::time::now();
         let found_by = find(search, bug).await?;
         let seconds = started.elapsed().as_secs_f64();
         match found_by {

@@ -50,7 +50,7 @@ pub(crate) fn run(seed: u64, history_file: Option<&Path>) -> anyhow::Result<Outc
         PANICS.lock().push(format!("panic: {panic}").replace('\n', " "));
     }));
     let world = raft::sim::begin(seed);
-    portolan::store::simulate();
+    server::store::simulate();
     let root = TempRoot::new()?;
     let mut plan = Plan::from_seed(seed);
     if fleet::is_scheduler_seed(seed) {
@@ -144,7 +144,7 @@ async fn run_scenario(
     nemesis.heal_all().await?;
     // A message that has stalled still blocks its connection: up to 100 times the latency and the jitter.
     let longest_stall = if plan.stalls > 0 { plan.latency * 300 } else { Duration::ZERO };
-    let healthy_at = portolan::time::now() + longest_stall;
+    let healthy_at = base::time::now() + longest_stall;
     check::wait_until_available(shared, Duration::from_secs(20)).await?;
     nemesis.wait_for_operators().await?;
     // The clients continue for a moment, so that the healed cluster gets some load too.
@@ -157,7 +157,7 @@ async fn run_scenario(
     if !etcd::is_etcd_seed(plan.seed) && !zookeeper::is_zookeeper_seed(plan.seed) {
         check::final_reads(shared).await;
     }
-    if portolan::time::now() < healthy_at {
+    if base::time::now() < healthy_at {
         tokio::time::sleep_until(healthy_at).await;
     }
     if etcd::is_etcd_seed(plan.seed) {

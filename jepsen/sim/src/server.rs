@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan::lifecycle::Tasks;
-use portolan::model::{Autopilot, Member, MemberList, MemberStatus, SERVER_VERSION, VERSION_TAG};
-use portolan::replica::{self, Options, Replica};
-use portolan::telemetry::Metrics;
+use base::lifecycle::Tasks;
+use base::model::{Autopilot, Member, MemberList, MemberStatus, SERVER_VERSION, VERSION_TAG};
+use base::telemetry::Metrics;
 use raft::sim::World;
+use server::replica::{self, Options, Replica};
 use tokio::sync::{mpsc, watch};
 
 use crate::etcd::Gateway;
@@ -134,7 +134,7 @@ impl Server {
             Crash::Kill => world.disk.kill(&self.dir),
             Crash::Power(sectors) => world.disk.cut(&self.dir, sectors),
         }
-        portolan::store::cut_power(&self.dir, |writes| writes * kept / 1000);
+        server::store::cut_power(&self.dir, |writes| writes * kept / 1000);
         self.incarnation.send_modify(|incarnation| *incarnation += 1);
         if let Some(process) = self.process.take() {
             process.tasks.stop(Duration::ZERO).await;

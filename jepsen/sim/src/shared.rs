@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
-use portolan::replica::Replica;
 use portolan_jepsen::history::Op;
+use server::replica::Replica;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ struct Inner {
 impl SharedState {
     pub(crate) fn new() -> Self {
         let inner = Inner {
-            started: portolan::time::now(),
+            started: base::time::now(),
             last: Mutex::default(),
             running_servers: Mutex::default(),
             gateways: Mutex::default(),
@@ -60,7 +60,7 @@ impl SharedState {
     /// Returns the virtual nanoseconds since the start of the run. The value increases with every
     /// call, because many events share one virtual instant and the history must record their order.
     pub(crate) fn now(&self) -> u64 {
-        let since = portolan::time::now().duration_since(self.inner.started);
+        let since = base::time::now().duration_since(self.inner.started);
         let since = u64::try_from(since.as_nanos()).expect("a run is short");
         let mut last = self.inner.last.lock();
         *last = since.max(*last + 1);

@@ -30,20 +30,20 @@ const DEFAULT_FAULTS: [FaultKind; 3] = [FaultKind::Kill, FaultKind::Pause, Fault
 /// The workload and the fault kinds of a run.
 type Run = (Workload, Vec<FaultKind>);
 
-/// These runs are in one test, because their clients send as fast as they can.
 #[test]
 fn every_workload_is_valid_under_kill_pause_and_partition() {
-    check_runs(Kind::Ours, None, runs);
+    check_runs(Kind::Ours, 200, runs);
 }
 
 #[test]
 fn transactions_watches_and_leases_of_etcd_are_valid_under_kill_pause_and_partition() {
     let runs =
         [Workload::Events, Workload::Session].map(|workload| (workload, DEFAULT_FAULTS.to_vec()));
-    check_runs(Kind::OursEtcd, Some(200), |_| runs.into());
+    check_runs(Kind::OursEtcd, 200, |_| runs.into());
 }
 
-fn check_runs(target: Kind, rate: Option<u32>, runs: impl FnOnce(&Path) -> Vec<Run>) {
+/// `rate` limits the requests in a second, so that other tests have a processor too. `make jepsen` has no limit.
+fn check_runs(target: Kind, rate: u32, runs: impl FnOnce(&Path) -> Vec<Run>) {
     if let Err(reason) = Network::new(1) {
         return report(&format!("SKIPPED: the workloads under faults: no network here: {reason}"));
     }
@@ -62,7 +62,7 @@ fn check_runs(target: Kind, rate: Option<u32>, runs: impl FnOnce(&Path) -> Vec<R
             seed,
             time: Duration::from_secs(seconds()),
             level: None,
-            rate,
+            rate: Some(rate),
             clients: None,
             dir: dir.path().to_owned(),
         };

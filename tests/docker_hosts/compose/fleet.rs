@@ -139,10 +139,15 @@ impl<'a> Project<'a> {
 
 /// The names of a service's containers that the Engines of these hosts run, sorted.
 pub(super) fn running(hosts: &[&Host], service: &str) -> Vec<String> {
-    let line = format!(
-        "docker ps --format '{{{{.Names}}}}' --filter label=com.docker.compose.service={service}"
-    );
-    let of = |host: &&Host| host.run(&line).stdout.lines().map(str::to_owned).collect::<Vec<_>>();
+    let of = |host: &&Host| {
+        let all = host.ask_engine("/containers/json").expect("the Engine answers");
+        let all = all.as_array().expect("the answer is a list").iter();
+        let copies =
+            all.filter(|container| container["Labels"]["com.docker.compose.service"] == service);
+        copies
+            .map(|copy| copy["Names"][0].as_str().unwrap().trim_start_matches('/').to_owned())
+            .collect::<Vec<_>>()
+    };
     let mut names: Vec<_> = hosts.iter().flat_map(of).collect();
     names.sort();
     names

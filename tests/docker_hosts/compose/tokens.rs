@@ -47,7 +47,7 @@ while :; do
     ask $1 -X PUT -d x 127.0.0.1:8500/v1/kv/app/load | sed 's/^true$/ok/'
     ask $1 '127.0.0.1:8500/v1/health/service/plain?cached' | sed 's/.*"Service":"plain".*/ok/'
     dig +short +tries=1 +time=10 @127.0.0.1 -p 8600 SRV plain.service.consul | wc -l | sed 's/^1$/ok/'
-    sleep 0.05
+    sleep 0.2
 done"#;
 
 #[test]

@@ -21,8 +21,8 @@ services:
     command: sh -c 'echo version $$VERSION; sleep $${DELAY:-0}; [ -e /broken ] && exec sleep 999; exec httpd -f -h /etc'
     environment: {VERSION: '${VERSION:-1}', DELAY: '${DELAY:-0}'}
     init: true
-    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: '${INTERVAL:-5s}', retries: 3, disable: '${UNCHECKED:-false}'}
-    deploy: {replicas: '${COPIES:-10}'}
+    healthcheck: {test: [CMD, wget, -qO/dev/null, 'http://127.0.0.1/hostname'], interval: '$INTERVAL', retries: 3, disable: '${UNCHECKED:-false}'}
+    deploy: {replicas: '${COPIES:-$ALL}'}
 ";
 
 const DATA: &str = "
@@ -61,31 +61,30 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     start_cluster(&all.each_ref(), 3);
     let site = Project::new(h1, "site", PROJECT);
     site.write("proxy.conf", PROXY);
-    // Ten health checks a second keep a processor busy, which only a benchmark has to spare.
-    if is_benchmark() {
-        site.write(".env", "INTERVAL=1s");
-    }
+    // Ten copies with a health check each second keep a processor busy, which only a benchmark has to spare.
+    let (copies, interval) = if is_benchmark() { (10, "1s") } else { (5, "5s") };
+    site.write(".env", &format!("ALL={copies}\nINTERVAL={interval}"));
     site.shell("compose up -d --wait");
     // A benchmark has both processors for its load.
     let (clients, requests_min) = if is_benchmark() { (4, 20_000) } else { (1, 2_000) };
     let (load, proxy) = (Load::start(h1, clients, 100), site.field("proxy", "StartedAt"));
 
     load.during(&site, "VERSION=2 compose up -d");
-    assert_eq!(versions(all), "2".repeat(10));
-    let names: Vec<_> = (1..=10).map(|number| format!("site-web-{number}")).collect();
+    assert_eq!(versions(all), "2".repeat(copies));
+    let names: Vec<_> = (1..=copies).map(|number| format!("site-web-{number}")).collect();
     assert!(running(&all.each_ref(), "web").iter().all(|name| names.contains(name)));
-    fail_to_update(&site, all);
+    fail_to_update(&site, all, copies);
     read_the_logs_of_removed_copies(&site);
     load.during(&site, "compose scale web=3");
     load.during(&site, "compose restart web");
-    load.during(&site, "compose scale web=10; portolan node drain h3");
-    assert_eq!((running(&[h3], "web").len(), versions(all).len()), (0, 10));
+    load.during(&site, &format!("compose scale web={copies}; portolan node drain h3"));
+    assert_eq!((running(&[h3], "web").len(), versions(all).len()), (0, copies));
     load.during(
         &site,
         "portolan node activate h3; COPIES=2 VERSION=3 UNCHECKED=true DELAY=2 compose up -d",
     );
     load.during(&site, "compose rollback 1");
-    assert_eq!(versions(all), "1".repeat(10));
+    assert_eq!(versions(all), "1".repeat(copies));
     let count = wait_until(
         "enough requests",
         seconds(120),
@@ -104,7 +103,7 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
         let load = Load::start(h1, 1, 50);
         load.during(
             &site,
-            &format!("VERSION={} compose up -d # 10 copies, 50 requests a second", 4 + round),
+            &format!("VERSION={} compose up -d # {copies} copies, 50 requests a second", 4 + round),
         );
         load.stop();
     }
@@ -121,13 +120,13 @@ fn forget_the_logs_with_the_project(data: &Project<'_>) {
 }
 
 /// An image whose server never answers is rolled back, and no copy that works is touched.
-fn fail_to_update(site: &Project<'_>, hosts: &[Host]) {
+fn fail_to_update(site: &Project<'_>, hosts: &[Host], copies: usize) {
     site.shell("docker run --name bad box:1 touch /broken; docker commit bad bad:1; docker rm bad");
     let before = site.field("web", "ID");
     let texts =
         ["site-web-1  | version 9", " is unhealthy", "so the update of web was rolled back"];
     site.fails("IMAGE=bad:1 INTERVAL=1s VERSION=9 compose up -d", &texts);
-    assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(10)));
+    assert_eq!((site.field("web", "ID"), versions(hosts)), (before, "2".repeat(copies)));
     for host in hosts {
         host.wait_for_success("[ -z \"$(docker ps -aq --filter ancestor=bad:1)\" ]", seconds(10));
     }

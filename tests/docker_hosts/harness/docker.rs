@@ -1,12 +1,14 @@
 //! The Docker Engine of a host: its version, its images and its containers.
 
-use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::net::Ipv4Addr;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde::Deserialize;
+use serde_json::Value;
 
-use super::{Host, seconds};
+use super::{Host, seconds, wait_until};
 
 /// The version of the Docker Engine on a host.
 #[derive(Clone, Copy)]
@@ -31,20 +33,36 @@ impl Engine {
     }
 }
 
-/// A container's connection to one network, as `docker inspect` prints it.
-#[derive(Deserialize)]
-struct Endpoint {
-    #[serde(rename = "IPAddress")]
-    address: String,
-}
-
 impl Host {
+    /// Reads a path of the Engine's API, which costs far less than a start of `docker`. `None` unless the status is 200.
+    pub(crate) fn ask_engine(&self, path: &str) -> Option<Value> {
+        let mut socket = UnixStream::connect(self.file("docker.sock")).ok()?;
+        socket.set_read_timeout(Some(seconds(60))).expect("the time is valid");
+        write!(socket, "GET {path} HTTP/1.0\r\n\r\n").ok()?;
+        let answer = std::io::read_to_string(socket).ok()?;
+        let (head, body) = answer.split_once("\r\n\r\n")?;
+        (head.split(' ').nth(1) == Some("200")).then(|| serde_json::from_str(body).expect(body))
+    }
+
+    /// Waits until the Engine has a network.
+    #[track_caller]
+    pub(crate) fn wait_for_network(&self, name: &str, limit: Duration) {
+        let path = format!("/networks/{name}");
+        wait_until(
+            &format!("the Engine has {path}"),
+            limit,
+            || self.ask_engine(&path),
+            Option::is_some,
+        );
+    }
+
     /// The address that the Engine reports for a container in a network.
     #[track_caller]
     pub(crate) fn container_address(&self, container: &str, network: &str) -> Option<Ipv4Addr> {
-        let template = "{{json .NetworkSettings.Networks}}";
-        let output = self.run(&format!("docker inspect --format '{template}' {container}"));
-        output.json::<BTreeMap<String, Endpoint>>().get(network)?.address.parse().ok()
+        let found = self
+            .ask_engine(&format!("/containers/{container}/json"))
+            .expect("the container exists");
+        found["NetworkSettings"]["Networks"][network]["IPAddress"].as_str()?.parse().ok()
     }
 
     /// Creates an image with the files of `box:1` and one instruction of a Dockerfile.
@@ -72,7 +90,12 @@ impl Host {
     /// Starts a stopped Engine, and waits until it answers.
     pub(crate) fn start_engine(&self) {
         self.signal_first_process(Signal::CONT);
-        self.wait_for_success("docker version", seconds(60));
+        wait_until(
+            "the Engine answers",
+            seconds(60),
+            || self.ask_engine("/version"),
+            Option::is_some,
+        );
     }
 
     fn signal_first_process(&self, signal: Signal) {

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,18 +26,21 @@ pub(crate) struct Host {
     pub(super) name: String,
     /// The folder of the test, which all its hosts share.
     test_folder: PathBuf,
+    address: OnceLock<Ipv4Addr>,
     pub(super) agent: Mutex<Agent>,
 }
 
 impl Host {
     pub(super) fn new(number: usize, test_folder: &Path) -> Self {
         let (name, test_folder) = (format!("h{number}"), test_folder.to_owned());
-        Self { name, test_folder, agent: Mutex::default() }
+        Self { name, test_folder, address: OnceLock::new(), agent: Mutex::default() }
     }
 
     /// The address at which other hosts reach this one.
     pub(crate) fn address(&self) -> Ipv4Addr {
-        self.control("address", &[]).stdout.parse().expect("`engines` prints an address")
+        *self.address.get_or_init(|| {
+            self.control("address", &[]).stdout.parse().expect("`engines` prints an address")
+        })
     }
 
     /// Runs a line of bash on the host, and panics if it fails. `docker` talks to the host's Engine,

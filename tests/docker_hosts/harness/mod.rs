@@ -10,7 +10,7 @@
 //! h1.start_agent("-server -bootstrap-expect=1");
 //! h2.start_agent(&format!("-retry-join={}", h1.address()));
 //! h1.wait_for_success("portolan network create shop", seconds(30));
-//! h2.wait_for_success("docker network inspect shop", seconds(5));
+//! h2.wait_for_network("shop", seconds(5));
 //! h2.run("docker run -d --name web --network shop box:1 httpd -f");
 //! ```
 //!

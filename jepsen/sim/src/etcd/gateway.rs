@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base::lifecycle::Tasks;
 use bytes::Bytes;
 use etcd_api::{
     Backends, Changed, Cluster, ClusterError, Connection, Etcd, Member, MemberChange, RaftState,
     Settings,
 };
 use http_body_util::{BodyExt as _, Full};
-use portolan::lifecycle::Tasks;
-use portolan::replica::Replica;
 use portolan_jepsen::clients::{Client as _, EtcdClient, Handler, HandlerFuture};
 use portolan_jepsen::history::{Action, Answer, Op, Outcome};
+use server::replica::Replica;
 
 use crate::execute::{TIMEOUT, fail_unanswered_read};
 use crate::shared::SharedState;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::time;
 use fleet_types::{Autoscale, ContainerUse, Health, Phase};
 use host::simulated::Engine;
-use portolan::lifecycle::Tasks;
-use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
+use base::time;
+use client::{Collection, Raw};
 use fleet_types::api::Change;
 use fleet_types::keys;
 use host::simulated::Engine;
-use portolan::client::{Collection, Raw};
-use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::sleep;

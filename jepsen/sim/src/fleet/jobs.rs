@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::time;
 use host::simulated::{Engine, Run};
-use portolan::time;
 use tokio::time::{Instant, sleep};
 
 use super::oracle::Oracle;

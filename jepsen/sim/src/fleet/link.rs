@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::model::{Command, Consistency, Feature, Index, KvVerb, Query, Reply, TxnOp, Unavailable};
+use base::{codec, time};
+use client::{Backend, Client, Request, Response};
 use parking_lot::Mutex;
-use portolan::client::{Backend, Client, Request, Response};
-use portolan::lifecycle::Tasks;
-use portolan::model::{
-    Command, Consistency, Feature, Index, KvVerb, Query, Reply, TxnOp, Unavailable,
-};
-use portolan::{codec, time};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base::time;
 use controller::{Admin, AdminError};
 use fleet_types::volumes::{Intent, Kind, VolumeChange};
 use host::simulated::{Run, Write};
-use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until};

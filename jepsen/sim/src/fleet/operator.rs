@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use base::time;
 use controller::{Admin, AdminError};
 use fleet_types::api::{Change, HostChange, Manner};
 use host::simulated::Program;
-use portolan::time;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep};

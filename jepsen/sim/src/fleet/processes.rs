@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::task::ready;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::time;
 use controller::{Admin, Leader};
 use host::HostAgent;
 use host::simulated::{Engine, Keeper};
-use portolan::lifecycle::Tasks;
-use portolan::time;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 

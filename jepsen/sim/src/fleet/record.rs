@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::model::Index;
+use client::{Client, Collection, Raw, Record as _};
 use fleet_types::{Assignment, Phase, Progress, Status, Wanted};
 use parking_lot::Mutex;
-use portolan::client::{Client, Collection, Raw, Record as _};
-use portolan::model::Index;
 use tokio::time::Instant;
 
 use super::project::{MIGRATION, Release};
@@ -74,7 +74,7 @@ pub(super) async fn note_stored_ends(client: Client, record: SharedRecord) {
             if instance.history.ended == Some(0)
                 || instance.wanted == Wanted::Run && is_reported && is_live
             {
-                record.stored_ends.entry(key).or_insert_with(portolan::time::now);
+                record.stored_ends.entry(key).or_insert_with(base::time::now);
             } else if instance.wanted.is_leaving() {
                 // The leader may have decided on a drain before the report came.
                 record.stored_ends.remove(&key);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
+use base::time;
 use fleet_types::api::Change;
 use host::simulated::Engine;
-use portolan::lifecycle::Tasks;
-use portolan::time;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{sleep, timeout};

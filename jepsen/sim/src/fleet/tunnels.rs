@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lifecycle::Tasks;
 use engines::tunnel::Socket;
 use host::simulated::Keeper;
 use parking_lot::Mutex;
-use portolan::lifecycle::Tasks;
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

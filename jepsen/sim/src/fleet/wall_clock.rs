@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use portolan::time;
+use base::time;
 use tokio::time::Instant;
 
 /// What the clock shows at its start: 2027-01-15 08:00:00 UTC.

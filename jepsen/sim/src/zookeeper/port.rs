@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan::lifecycle::Tasks;
-use portolan::replica::Replica;
+use base::lifecycle::Tasks;
+use server::replica::Replica;
 use tokio::io::DuplexStream;
 use zookeeper_api::{Ensemble, Mode, Options, Server};
 use zookeeper_proto::{Client, ClientError, ConnectRequest};

@@ -41,9 +41,9 @@ pub(crate) async fn spawn_clients(
     plan: &Plan,
     clients: &mut JoinSet<()>,
 ) -> Result<(), String> {
-    let deadline = portolan::time::now() + Duration::from_mins(2);
+    let deadline = base::time::now() + Duration::from_mins(2);
     while let Err(error) = create_nodes(shared).await {
-        if portolan::time::now() > deadline {
+        if base::time::now() > deadline {
             return Err(format!("zookeeper: the first write fails: {error}"));
         }
         sleep(Duration::from_millis(100)).await;
