@@ -23,8 +23,7 @@ pub trait Run: Subcommand {
     fn run(self, console: &mut Console<'_>) -> impl Future<Output = Result<u8>>;
 }
 
-/// The commands of one crate.
-#[derive(Clone, Copy)]
+/// The commands of one crate. It belongs in a `static`: a `const` would be compiled again in each crate that uses it.
 pub struct Group {
     add: fn(clap::Command) -> clap::Command,
     has: fn(&str) -> bool,
@@ -44,7 +43,7 @@ impl Group {
 
 /// The groups of a command line.
 #[derive(Clone, Copy)]
-pub struct Commands(pub &'static [Group]);
+pub struct Commands(pub &'static [&'static Group]);
 
 impl Commands {
     /// clap's table of these commands. Help texts list them by name.

@@ -8,7 +8,7 @@ use super::arguments::parse;
 use super::commands::Compose;
 
 /// The command `compose`, for help texts and completions. [`run`] runs it, because its flags are not in Go's form.
-pub const GROUP: Group = Group::of::<Command>();
+pub static GROUP: Group = Group::of::<Command>();
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {

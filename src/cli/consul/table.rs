@@ -10,10 +10,10 @@ use super::{
 };
 
 /// The commands of this crate.
-pub const GROUP: Group = Group::of::<Command>();
+pub static GROUP: Group = Group::of::<Command>();
 
 /// A command line with only these commands.
-pub(crate) const COMMANDS: Commands = Commands(&[GROUP]);
+pub(crate) static COMMANDS: Commands = Commands(&[&GROUP]);
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {

@@ -7,11 +7,11 @@ use cli_base::console::Console;
 use super::{alert, backup, datacenter, hosts, ingress, network, status, volume, web};
 
 /// The commands of this crate.
-pub const GROUP: Group = Group::of::<Command>();
+pub static GROUP: Group = Group::of::<Command>();
 
 /// A command line with only these commands.
 #[cfg(test)]
-pub(crate) const COMMANDS: cli_base::commands::Commands = cli_base::commands::Commands(&[GROUP]);
+pub(crate) static COMMANDS: cli_base::commands::Commands = cli_base::commands::Commands(&[&GROUP]);
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {

@@ -27,6 +27,11 @@ use super::{agent, cluster, completions, etcd, unsupported, version, zookeeper};
 ///
 /// Source: Consul commands (CLI), 1.8.
 pub fn run(args: &[String], run_agent: impl FnOnce(Config) -> ExitCode) -> ExitCode {
+    run_boxed(args, Box::new(run_agent))
+}
+
+/// This is not generic, so that it is compiled here and not in the caller's crate.
+fn run_boxed(args: &[String], run_agent: Box<dyn FnOnce(Config) -> ExitCode + '_>) -> ExitCode {
     let (program, words) = match args.split_first() {
         Some((first, rest)) => (program_of(first), rest),
         None => ("portolan", &[][..]),

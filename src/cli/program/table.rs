@@ -8,11 +8,11 @@ use cli_base::remote;
 use super::{cluster, completions, docker, etcd, operator, validate, version, zookeeper_import};
 
 /// The commands of this crate.
-const GROUP: Group = Group::of::<Command>();
+static GROUP: Group = Group::of::<Command>();
 
 /// All commands of the program.
-pub(crate) const COMMANDS: Commands =
-    Commands(&[GROUP, cli_compose::GROUP, cli_consul::GROUP, cli_fleet::GROUP]);
+pub(crate) static COMMANDS: Commands =
+    Commands(&[&GROUP, &cli_compose::GROUP, &cli_consul::GROUP, &cli_fleet::GROUP]);
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
