@@ -205,8 +205,11 @@ impl Datacenters {
         let joins: Vec<_> =
             targets.into_iter().map(|target| self.join_one(target, reason.clone())).collect();
         // As in Consul, one address that answers is enough.
-        let results = join_all(joins).await.into_iter();
-        results.min_by_key(Result::is_err).unwrap_or(Err(LinkError::NoAddress))
+        let results = join_all(joins).await;
+        if results.iter().any(Result::is_ok) {
+            return Ok(());
+        }
+        results.into_iter().next().unwrap_or(Err(LinkError::NoAddress))
     }
 
     async fn join_one(&self, address: String, reason: Reason) -> Result<(), LinkError> {

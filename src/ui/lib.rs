@@ -5,7 +5,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `site` | finds the page of a request, and answers with its HTML |
-//! | `door` | who is signed in, and whether a form is one of ours |
+//! | `logins` | who is signed in, and whether a form is one of ours |
 //! | `pages` | each page asks the API, and returns a `view::Page` |
 //! | `view`, `text`, `templates/` | the few parts of which all pages are made; untrusted text |
 //! | `pace`, `plots` | the share of time for open pages; the figures that they have seen |
@@ -20,8 +20,8 @@
 //! - **Every page works without the script**, which only keeps it current.
 
 mod api;
-mod door;
 mod ids;
+mod logins;
 mod pace;
 mod pages;
 mod plots;

@@ -1,4 +1,4 @@
-//! Who may come in, with which token, and whether a form is one of ours.
+//! Which browsers are signed in, with which token, and whether a form is one of ours.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const SESSIONS_MAX: usize = 1024;
 /// A session with a token ends after this time.
 const SESSION_MAX: Duration = Duration::from_hours(12);
 
-pub(crate) struct Door {
+pub(crate) struct Logins {
     /// With a link, only its user comes in, and all pages are below this secret path. Browsers send a cookie to
     /// all ports of a host, and the path keeps it from the ports of other users.
     pub(crate) folder: Option<String>,
@@ -53,7 +53,7 @@ fn secret() -> String {
     Uuid::new_v4().simple().to_string()
 }
 
-impl Door {
+impl Logins {
     pub(crate) fn with_tokens() -> Self {
         Self {
             folder: None,

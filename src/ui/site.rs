@@ -9,7 +9,7 @@ use axum::http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::api::{Api, ApiError, Visit};
-use super::door::{Door, Guest};
+use super::logins::{Guest, Logins};
 use super::pace::Pace;
 use super::pages::{self, Done, account};
 use super::plots::Plots;
@@ -94,7 +94,7 @@ impl Response {
 pub struct Ui(Arc<Inner>);
 
 struct Inner {
-    door: Door,
+    logins: Logins,
     pace: Pace,
     plots: Plots,
 }
@@ -108,23 +108,23 @@ impl std::fmt::Debug for Ui {
 impl Ui {
     /// For the ports of an agent: anybody comes in, with the rights of the port or of a token.
     pub fn with_tokens() -> Self {
-        Self::new(Door::with_tokens())
+        Self::new(Logins::with_tokens())
     }
 
     /// For an [`Api`] that has rights of its own: only the first browser that opens the returned path comes in.
     pub fn with_link() -> (Self, String) {
-        let (door, link) = Door::with_link();
-        (Self::new(door), link)
+        let (logins, link) = Logins::with_link();
+        (Self::new(logins), link)
     }
 
-    fn new(door: Door) -> Self {
-        Self(Arc::new(Inner { door, pace: Pace::new(), plots: Plots::default() }))
+    fn new(logins: Logins) -> Self {
+        Self(Arc::new(Inner { logins, pace: Pace::new(), plots: Plots::default() }))
     }
 
     /// Answers a request.
     pub async fn answer(&self, mut request: Request<'_>, api: &dyn Api) -> Response {
-        let Inner { door, pace, plots } = &*self.0;
-        let page = door
+        let Inner { logins, pace, plots } = &*self.0;
+        let page = logins
             .folder
             .as_ref()
             .map_or(Some(request.page), |folder| request.page.strip_prefix(folder));
@@ -140,15 +140,15 @@ impl Ui {
             return Response::new(StatusCode::OK, kind, (*text).to_owned())
                 .with(CACHE_CONTROL, "max-age=31536000");
         }
-        let (guest, code) = (door.guest(request.headers), request.query.remove("code"));
-        if let Some(cookie) = code.and_then(|code| door.redeem(&code)) {
+        let (guest, code) = (logins.guest(request.headers), request.query.remove("code"));
+        if let Some(cookie) = code.and_then(|code| logins.redeem(&code)) {
             return Response::redirect("./").with(SET_COOKIE, &cookie);
         }
         request.query.retain(|name, _| PARAMETERS.contains(&name.as_str()));
         let visit =
             Visit { api, token: guest.token.as_deref(), page, query: &request.query, plots };
         let seen = request.headers.get(SEEN).and_then(|value| value.to_str().ok());
-        let made = if door.folder.is_some() && !guest.has_session() {
+        let made = if logins.folder.is_some() && !guest.has_session() {
             Ok(account::link_is_used())
         } else if let Some(form) = request.form {
             match Box::pin(self.submit(&visit, &guest, form, request.is_tls)).await {
@@ -165,7 +165,7 @@ impl Ui {
             pages::show(&visit).await
         };
         let status = match &made {
-            _ if door.folder.is_some() && !guest.has_session() => StatusCode::FORBIDDEN,
+            _ if logins.folder.is_some() && !guest.has_session() => StatusCode::FORBIDDEN,
             Ok(_) if request.form.is_some() => StatusCode::CONFLICT,
             Ok(_) => StatusCode::OK,
             Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
@@ -174,7 +174,7 @@ impl Ui {
             Ok(page) => page,
             Err(error) => pages::failure(&visit, &error, request.has_sign_in).await,
         };
-        page.proof = door.proof(&guest);
+        page.proof = logins.proof(&guest);
         let account = match guest.token {
             Some(_) => Some(Link::new("Sign out", "./sign-out".to_owned())),
             None => request.has_sign_in.then(|| Link::new("Sign in", "./sign-in".to_owned())),
@@ -190,8 +190,8 @@ impl Ui {
         form: &[u8],
         is_tls: bool,
     ) -> Result<Result<Response, Page>, ApiError> {
-        let (door, form) = (&self.0.door, decode_query(form));
-        if !form.get("proof").is_some_and(|proof| door.is_proof(guest, proof)) {
+        let (logins, form) = (&self.0.logins, decode_query(form));
+        if !form.get("proof").is_some_and(|proof| logins.is_proof(guest, proof)) {
             let text = "Nothing was changed, because this form is outdated, too large, or from another site.";
             let typed = form.get("value").map(|value| pages::unsaved(text, value));
             return typed.map(Err).ok_or_else(|| ApiError::new(400, text.to_owned()));
@@ -199,10 +199,10 @@ impl Ui {
         Ok(match pages::submit(visit, &form).await? {
             Done::Go(to) => Ok(Response::redirect(&to)),
             Done::Again(page) => Err(*page),
-            Done::Account(_) if door.folder.is_some() => Ok(Response::redirect("./")),
+            Done::Account(_) if logins.folder.is_some() => Ok(Response::redirect("./")),
             Done::Account(token) => {
-                door.dismiss(guest);
-                let cookie = token.map(|token| door.admit(Some(token), is_tls));
+                logins.dismiss(guest);
+                let cookie = token.map(|token| logins.admit(Some(token), is_tls));
                 Ok(cookie.iter().fold(Response::redirect("./"), |response, cookie| {
                     response.with(SET_COOKIE, cookie)
                 }))
