@@ -1,6 +1,6 @@
 //! `volume`: lists, backs up, restores and moves the named volumes of all hosts.
 //!
-//! [`controller::volumes`] explains the steps. `commands` has the table, `client` the requests and the waiting
+//! [`fleet_types::volumes`] explains the steps. `commands` has the table, `client` the requests and the waiting
 //! that the commands share, and `bar` the progress bar.
 
 mod backup;
