@@ -11,7 +11,7 @@ fn a_slow_agent_and_a_slow_store_change_no_result() {
     let [server, host] = hosts.all();
     server.start_agent("-server -bootstrap-expect=1");
     host.start_agent_with_failpoints(
-        "container_dns.redirect.before=sleep(1500)",
+        "container_dns.redirect.before=sleep(3000)",
         &format!("-retry-join={} -retry-interval=1s", server.address()),
     );
     host.wait_for_success("portolan kv put ready yes", seconds(30));
@@ -19,7 +19,7 @@ fn a_slow_agent_and_a_slow_store_change_no_result() {
     host.wait_for_text("portolan network ls", "yard", seconds(10));
 
     let first =
-        host.run("docker run --rm --network yard box:1 nslookup -type=a consul.service.consul");
+        host.run("docker run --rm --network yard box:1 nslookup -type=a -retry=1 -timeout=2 consul.service.consul");
     assert!(first.contains(&server.address().to_string()), "{first:?}");
 
     a_removal_outlasts_an_outage_of_the_store_and_a_crash(server, host);
