@@ -5,7 +5,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `site` | finds the page of a request, and answers with its HTML |
-//! | `logins` | who is signed in, and whether a form is one of ours |
+//! | `logins` | the browsers that are signed in, and whether a form is one of ours |
 //! | `pages` | each page asks the API, and returns a `view::Page` |
 //! | `view`, `text`, `templates/` | the few parts of which all pages are made; untrusted text |
 //! | `pace`, `plots` | the share of time for open pages; the figures that they have seen |
