@@ -13,6 +13,7 @@ use client::Rejection;
 use controller::alerts::Alerter;
 use controller::{Admin, Leader};
 use fleet_types::Summary;
+use futures::future::BoxFuture;
 use host::ingress::EntryHost;
 use host::{Docker, DockerOptions, HostAgent};
 use overlay::{Directory, Overlay};
@@ -100,13 +101,13 @@ pub(super) fn start_host(
     };
     spawn_with_identity(local, tasks, |shutdown| entry.run(shutdown));
     let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };
-    spawn_with_identity(local, tasks, |shutdown| host.run(docker, shutdown));
+    spawn_with_identity(local, tasks, |shutdown| host.run_on_docker(docker, shutdown));
 }
 
-pub(super) fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
+pub(super) fn spawn_with_identity(
     local: &LocalNode,
     tasks: &Tasks,
-    work: impl FnOnce(Shutdown) -> F + Send + 'static,
+    work: impl FnOnce(Shutdown) -> BoxFuture<'static, ()> + Send + 'static,
 ) {
     let (identity, mut shutdown) = (local.identity.clone(), tasks.shutdown());
     // Without Docker, `agent -dev` has no host to plan for.
@@ -117,7 +118,7 @@ pub(super) fn spawn_with_identity<F: Future<Output = ()> + Send + 'static>(
             () = std::future::ready(()), if is_dev => {}
             () = shutdown.wait() => return,
         }
-        Box::pin(work(shutdown)).await;
+        work(shutdown).await;
     });
 }
 

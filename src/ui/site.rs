@@ -7,6 +7,7 @@ use askama::Template as _;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
 use axum::http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use futures::future::BoxFuture;
 
 use super::api::{Api, ApiError, Visit};
 use super::logins::{Guest, Logins};
@@ -122,64 +123,71 @@ impl Ui {
     }
 
     /// Answers a request.
-    pub async fn answer(&self, mut request: Request<'_>, api: &dyn Api) -> Response {
-        let Inner { logins, pace, plots } = &*self.0;
-        let page = logins
-            .folder
-            .as_ref()
-            .map_or(Some(request.page), |folder| request.page.strip_prefix(folder));
-        if let Some(depth @ 1..) = page.map(|path| path.matches('/').count()) {
-            // Such as a bookmark for Consul's pages.
-            return Response::redirect(&"../".repeat(depth));
-        }
-        let Some(page) = page else {
-            let why = "There is no such page. \"portolan ui\" prints the link to the first one.\n";
-            return Response::new(StatusCode::NOT_FOUND, "text/plain", why.to_owned());
-        };
-        if let Some((_, kind, text)) = ASSETS.iter().find(|(name, ..)| *name == page) {
-            return Response::new(StatusCode::OK, kind, (*text).to_owned())
-                .with(CACHE_CONTROL, "max-age=31536000");
-        }
-        let (guest, code) = (logins.guest(request.headers), request.query.remove("code"));
-        if let Some(cookie) = code.and_then(|code| logins.redeem(&code)) {
-            return Response::redirect("./").with(SET_COOKIE, &cookie);
-        }
-        request.query.retain(|name, _| PARAMETERS.contains(&name.as_str()));
-        let visit =
-            Visit { api, token: guest.token.as_deref(), page, query: &request.query, plots };
-        let seen = request.headers.get(SEEN).and_then(|value| value.to_str().ok());
-        let made = if logins.folder.is_some() && !guest.has_session() {
-            Ok(account::link_is_used())
-        } else if let Some(form) = request.form {
-            match Box::pin(self.submit(&visit, &guest, form, request.is_tls)).await {
-                Ok(Ok(response)) => return response,
-                Ok(Err(again)) => Ok(again),
-                Err(error) => Err(error),
+    pub fn answer<'a>(
+        &'a self,
+        mut request: Request<'a>,
+        api: &'a dyn Api,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let Inner { logins, pace, plots } = &*self.0;
+            let page = logins
+                .folder
+                .as_ref()
+                .map_or(Some(request.page), |folder| request.page.strip_prefix(folder));
+            if let Some(depth @ 1..) = page.map(|path| path.matches('/').count()) {
+                // Such as a bookmark for Consul's pages.
+                return Response::redirect(&"../".repeat(depth));
             }
-        } else if seen.is_some() {
-            let Some(made) = pace.run(pages::show(&visit)).await else {
-                return Response::nothing_new("later");
+            let Some(page) = page else {
+                let why =
+                    "There is no such page. \"portolan ui\" prints the link to the first one.\n";
+                return Response::new(StatusCode::NOT_FOUND, "text/plain", why.to_owned());
             };
-            made
-        } else {
-            pages::show(&visit).await
-        };
-        let status = match &made {
-            _ if logins.folder.is_some() && !guest.has_session() => StatusCode::FORBIDDEN,
-            Ok(_) if request.form.is_some() => StatusCode::CONFLICT,
-            Ok(_) => StatusCode::OK,
-            Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
-        };
-        let mut page = match made {
-            Ok(page) => page,
-            Err(error) => pages::failure(&visit, &error, request.has_sign_in).await,
-        };
-        page.proof = logins.proof(&guest);
-        let account = match guest.token {
-            Some(_) => Some(Link::new("Sign out", "./sign-out".to_owned())),
-            None => request.has_sign_in.then(|| Link::new("Sign in", "./sign-in".to_owned())),
-        };
-        Self::render(&page, status, account, seen.ok_or(request.form.is_none()))
+            if let Some((_, kind, text)) = ASSETS.iter().find(|(name, ..)| *name == page) {
+                return Response::new(StatusCode::OK, kind, (*text).to_owned())
+                    .with(CACHE_CONTROL, "max-age=31536000");
+            }
+            let (guest, code) = (logins.guest(request.headers), request.query.remove("code"));
+            if let Some(cookie) = code.and_then(|code| logins.redeem(&code)) {
+                return Response::redirect("./").with(SET_COOKIE, &cookie);
+            }
+            request.query.retain(|name, _| PARAMETERS.contains(&name.as_str()));
+            let visit =
+                Visit { api, token: guest.token.as_deref(), page, query: &request.query, plots };
+            let seen = request.headers.get(SEEN).and_then(|value| value.to_str().ok());
+            let made = if logins.folder.is_some() && !guest.has_session() {
+                Ok(account::link_is_used())
+            } else if let Some(form) = request.form {
+                match Box::pin(self.submit(&visit, &guest, form, request.is_tls)).await {
+                    Ok(Ok(response)) => return response,
+                    Ok(Err(again)) => Ok(again),
+                    Err(error) => Err(error),
+                }
+            } else if seen.is_some() {
+                let Some(made) = pace.run(pages::show(&visit)).await else {
+                    return Response::nothing_new("later");
+                };
+                made
+            } else {
+                pages::show(&visit).await
+            };
+            let status = match &made {
+                _ if logins.folder.is_some() && !guest.has_session() => StatusCode::FORBIDDEN,
+                Ok(_) if request.form.is_some() => StatusCode::CONFLICT,
+                Ok(_) => StatusCode::OK,
+                Err(error) => StatusCode::from_u16(error.status).unwrap_or(StatusCode::BAD_GATEWAY),
+            };
+            let mut page = match made {
+                Ok(page) => page,
+                Err(error) => pages::failure(&visit, &error, request.has_sign_in).await,
+            };
+            page.proof = logins.proof(&guest);
+            let account = match guest.token {
+                Some(_) => Some(Link::new("Sign out", "./sign-out".to_owned())),
+                None => request.has_sign_in.then(|| Link::new("Sign in", "./sign-in".to_owned())),
+            };
+            Self::render(&page, status, account, seen.ok_or(request.form.is_none()))
+        })
     }
 
     /// The inner error is the page again, with what was wrong.

@@ -33,26 +33,28 @@ pub struct CheckedHost {
 }
 
 /// Takes part in all checks until the shutdown.
-pub async fn answer_checks(host: CheckedHost, mut shutdown: Shutdown) {
-    let (mut watcher, mut current) = (host.directory.check_request().watch(), None);
-    let mut work: BoxFuture<'_, ()> = pending().boxed();
-    loop {
-        // Dropping the work ends the network of the check.
-        tokio::select! {
-            _ = watcher.next() => {
-                let request = watcher.records().get(ONLY).map(|stored| stored.value.clone());
-                if request != current {
-                    work = match &request {
-                        Some(request) => host.take_part(request.clone()).boxed(),
-                        None => pending().boxed(),
-                    };
-                    current = request;
+pub fn answer_checks(host: CheckedHost, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut watcher, mut current) = (host.directory.check_request().watch(), None);
+        let mut work: BoxFuture<'_, ()> = pending().boxed();
+        loop {
+            // Dropping the work ends the network of the check.
+            tokio::select! {
+                _ = watcher.next() => {
+                    let request = watcher.records().get(ONLY).map(|stored| stored.value.clone());
+                    if request != current {
+                        work = match &request {
+                            Some(request) => host.take_part(request.clone()).boxed(),
+                            None => pending().boxed(),
+                        };
+                        current = request;
+                    }
                 }
+                () = &mut work => work = pending().boxed(),
+                () = shutdown.wait() => return,
             }
-            () = &mut work => work = pending().boxed(),
-            () = shutdown.wait() => return,
         }
-    }
+    })
 }
 
 impl CheckedHost {

@@ -9,6 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use base::lifecycle::Shutdown;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde_json::json;
 use tokio::net::UnixListener;
 
@@ -18,10 +19,16 @@ use crate::host::Overlay;
 
 /// Answers the Engine until the shutdown. `socket` is one that systemd has passed; without it, the agent
 /// opens its own.
-pub async fn serve_plugin(overlay: Overlay, socket: Option<net::UnixListener>, shutdown: Shutdown) {
-    if let Err(error) = serve(overlay, socket, shutdown).await {
-        tracing::warn!(%error, "the Docker Engine can't use the networks of the cluster");
-    }
+pub fn serve_plugin(
+    overlay: Overlay,
+    socket: Option<net::UnixListener>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        if let Err(error) = serve(overlay, socket, shutdown).await {
+            tracing::warn!(%error, "the Docker Engine can't use the networks of the cluster");
+        }
+    })
 }
 
 async fn serve(

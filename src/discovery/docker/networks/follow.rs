@@ -7,6 +7,7 @@ use base::lifecycle::Shutdown;
 use base::telemetry::LastProblem;
 use bollard::Docker;
 use bollard::errors::Error;
+use futures::future::BoxFuture;
 use overlay::Overlay;
 use tokio::time::{sleep, timeout};
 
@@ -22,44 +23,47 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Creates each network of the cluster in the Engine, removes those that the cluster has no longer, and
 /// forgets the connections that the Engine has no longer, until the shutdown.
-pub async fn follow_networks(overlay: Overlay, mut shutdown: Shutdown) {
-    let (mut networks, mut endpoints) = (Networks::default(), Endpoints::default());
-    let problems = endpoints.problems();
-    let networks = async {
-        let mut attempts =
-            Attempts::new(&overlay, "cannot create the cluster's networks in the Engine");
-        loop {
-            let changed = overlay.networks_changed();
-            let outcome = match attempts.engine() {
-                Ok(engine) => {
-                    let found = problems.borrow().clone();
-                    attempts.pause(networks.compare(&engine, &overlay, found).await)
-                }
-                Err(pause) => pause,
-            };
-            drop(timeout(outcome, changed).await);
-        }
-    };
-    // These don't wait for the store, so they go on while it can't be reached.
-    let endpoints = async {
-        let mut attempts = Attempts::new(&overlay, "cannot compare the containers of the Engine");
-        loop {
-            let pause = match attempts.engine() {
-                Ok(engine) => attempts.pause(endpoints.compare(&engine, &overlay).await),
-                Err(pause) => pause,
-            };
-            tokio::select! {
-                () = sleep(pause) => {}
-                () = overlay.endpoints_doubted() => {}
+pub fn follow_networks(overlay: Overlay, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut networks, mut endpoints) = (Networks::default(), Endpoints::default());
+        let problems = endpoints.problems();
+        let networks = async {
+            let mut attempts =
+                Attempts::new(&overlay, "cannot create the cluster's networks in the Engine");
+            loop {
+                let changed = overlay.networks_changed();
+                let outcome = match attempts.engine() {
+                    Ok(engine) => {
+                        let found = problems.borrow().clone();
+                        attempts.pause(networks.compare(&engine, &overlay, found).await)
+                    }
+                    Err(pause) => pause,
+                };
+                drop(timeout(outcome, changed).await);
             }
+        };
+        // These don't wait for the store, so they go on while it can't be reached.
+        let endpoints = async {
+            let mut attempts =
+                Attempts::new(&overlay, "cannot compare the containers of the Engine");
+            loop {
+                let pause = match attempts.engine() {
+                    Ok(engine) => attempts.pause(endpoints.compare(&engine, &overlay).await),
+                    Err(pause) => pause,
+                };
+                tokio::select! {
+                    () = sleep(pause) => {}
+                    () = overlay.endpoints_doubted() => {}
+                }
+            }
+        };
+        // Dropping a comparison is safe: the next one begins with what is there.
+        tokio::select! {
+            () = networks => {}
+            () = endpoints => {}
+            () = shutdown.wait() => {}
         }
-    };
-    // Dropping a comparison is safe: the next one begins with what is there.
-    tokio::select! {
-        () = networks => {}
-        () = endpoints => {}
-        () = shutdown.wait() => {}
-    }
+    })
 }
 
 /// Limits the time that the Engine has for an answer.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::lifecycle::Shutdown;
 use base::model::Member;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::records::{Webhooks, webhooks};
@@ -32,23 +33,25 @@ pub struct Alerter {
 
 impl Alerter {
     /// Runs until the shutdown.
-    pub async fn run(self, shutdown: Shutdown) {
-        let (sender, known) = watch::channel(None);
-        let follow = async {
-            let mut watcher = webhooks(&self.admin.client).watch();
-            loop {
-                watcher.next().await;
-                let all = watcher.records().iter();
-                sender.send_replace(Some(
-                    all.map(|(name, stored)| (name.clone(), stored.value.clone())).collect(),
-                ));
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (sender, known) = watch::channel(None);
+            let follow = async {
+                let mut watcher = webhooks(&self.admin.client).watch();
+                loop {
+                    watcher.next().await;
+                    let all = watcher.records().iter();
+                    sender.send_replace(Some(
+                        all.map(|(name, stored)| (name.clone(), stored.value.clone())).collect(),
+                    ));
+                }
+            };
+            let lead = Box::pin(lead::run(&self, known.clone(), shutdown.clone()));
+            let outage = Box::pin(outage::run(&self, known, shutdown));
+            tokio::select! {
+                () = follow => {}
+                _ = futures::future::join(lead, outage) => {}
             }
-        };
-        let lead = Box::pin(lead::run(&self, known.clone(), shutdown.clone()));
-        let outage = Box::pin(outage::run(&self, known, shutdown));
-        tokio::select! {
-            () = follow => {}
-            _ = futures::future::join(lead, outage) => {}
-        }
+        })
     }
 }

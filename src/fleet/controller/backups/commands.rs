@@ -13,6 +13,7 @@ use fleet_types::backups::{
     ATTEMPTS, Attempts, BackupCommand, REPOSITORY, SERVICE, SETTINGS, Settings, Target, Task,
     data_host, jobs, services,
 };
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::handle::{Backups, failure};
@@ -45,9 +46,14 @@ impl Backups {
     /// # Errors
     ///
     /// If the command fails as a whole.
-    pub async fn command(&self, command: BackupCommand) -> std::result::Result<Value, AdminError> {
-        self.check_servers()?;
-        Box::pin(self.answer(command)).await.map_err(|error| AdminError::Refused(error.to_string()))
+    pub fn command(
+        &self,
+        command: BackupCommand,
+    ) -> BoxFuture<'_, std::result::Result<Value, AdminError>> {
+        Box::pin(async move {
+            self.check_servers()?;
+            self.answer(command).await.map_err(|error| AdminError::Refused(error.to_string()))
+        })
     }
 
     fn check_servers(&self) -> std::result::Result<(), AdminError> {

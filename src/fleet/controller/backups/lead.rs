@@ -10,6 +10,7 @@ use engines::backups::{Repository, Work};
 use engines::volumes::Result;
 use fleet_types::State;
 use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs};
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -26,23 +27,25 @@ const FAILURE_CHARS_MAX: usize = 1000;
 
 impl Backups {
     /// Runs until the shutdown. In a cluster that has never used backups, it only waits for one record.
-    pub async fn run(self, mut shutdown: Shutdown) {
-        let work = async {
-            let mut settings = store::records::<Raw>(&self.admin.client, SETTINGS).watch();
-            while settings.records().is_empty() {
-                settings.next().await;
-            }
-            loop {
-                if self.leads().await {
-                    Box::pin(self.lead()).await;
+    pub fn run(self, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let work = async {
+                let mut settings = store::records::<Raw>(&self.admin.client, SETTINGS).watch();
+                while settings.records().is_empty() {
+                    settings.next().await;
                 }
-                sleep(TICK).await;
+                loop {
+                    if self.leads().await {
+                        Box::pin(self.lead()).await;
+                    }
+                    sleep(TICK).await;
+                }
+            };
+            tokio::select! {
+                () = work => {}
+                () = shutdown.wait() => {}
             }
-        };
-        tokio::select! {
-            () = work => {}
-            () = shutdown.wait() => {}
-        }
+        })
     }
 
     async fn leads(&self) -> bool {

@@ -14,6 +14,7 @@ use engines::Engines;
 use fleet_types::api::Action;
 use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE};
 use fleet_types::{Summary, Usage, keys};
+use futures::future::BoxFuture;
 use planner::{Plan, check, find_losses, plan};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -60,16 +61,18 @@ enum End {
 
 impl Leader {
     /// Runs until the shutdown. Nothing is written before the cluster has its first project.
-    pub async fn run(self, mut shutdown: Shutdown) {
-        let mut held = None;
-        tokio::select! {
-            () = Box::pin(self.campaign(&mut held)) => {}
-            () = shutdown.wait() => {}
-        }
-        // The next leader need not wait for the end of the lease.
-        if let Some(lease) = held {
-            drop(timeout(Duration::from_secs(1), lease.end()).await);
-        }
+    pub fn run(self, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut held = None;
+            tokio::select! {
+                () = Box::pin(self.campaign(&mut held)) => {}
+                () = shutdown.wait() => {}
+            }
+            // The next leader need not wait for the end of the lease.
+            if let Some(lease) = held {
+                drop(timeout(Duration::from_secs(1), lease.end()).await);
+            }
+        })
     }
 
     async fn campaign(&self, held: &mut Option<Lease>) {

@@ -14,10 +14,12 @@ use client::{
 };
 use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
 use fleet_types::{Assignment, Host, RolloutStatus, Status, keys};
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::reconcile::Reconciler;
+use crate::Docker;
 use crate::runtime::Runtime;
 use crate::store;
 
@@ -91,6 +93,11 @@ enum LinkError {
 }
 
 impl HostAgent {
+    /// Does what [`Self::run`] does, with a Docker Engine.
+    pub fn run_on_docker(self, docker: Docker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(self.run(docker, shutdown))
+    }
+
     /// Runs until the shutdown. The containers and the lease go on then, for the next start.
     pub async fn run(self, runtime: impl Runtime, mut shutdown: Shutdown) {
         let first =

@@ -17,6 +17,7 @@ use engines::{found, images};
 use fleet_types::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served, USERS, Users};
 use fleet_types::keys;
 use fleet_types::limits::ERROR_CHARS_MAX;
+use futures::future::BoxFuture;
 use overlay::Overlay;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -69,11 +70,13 @@ struct Orders {
 
 impl EntryHost {
     /// Runs until the shutdown. Caddy goes on then.
-    pub async fn run(self, mut shutdown: Shutdown) {
-        tokio::select! {
-            () = Box::pin(self.follow()) => {}
-            () = shutdown.wait() => {}
-        }
+    pub fn run(self, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = Box::pin(self.follow()) => {}
+                () = shutdown.wait() => {}
+            }
+        })
     }
 
     async fn follow(&self) {

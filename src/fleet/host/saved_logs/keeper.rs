@@ -14,6 +14,7 @@ use engines::volumes::{Result, on_thread, send};
 use fleet_types::images::KeptImages;
 use fleet_types::keys;
 use fleet_types::saved_logs::{LogQuery, SavedLog};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
@@ -53,24 +54,26 @@ impl LogKeeper {
     }
 
     /// Deletes old logs, and those of projects that are gone, until the shutdown.
-    pub async fn run(self, mut shutdown: Shutdown) {
-        let mut watcher = self.projects().watch();
-        let sweeping = async {
-            loop {
-                self.sweep().await;
-                sleep(SWEEP_PAUSE_MIN).await;
-                let has_logs = !self.inventory().is_empty();
-                tokio::select! {
-                    _ = Box::pin(watcher.next()), if has_logs => {}
-                    () = self.0.saved.notified() => {}
-                    () = sleep(SWEEP_PAUSE_MAX) => {}
+    pub fn run(self, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut watcher = self.projects().watch();
+            let sweeping = async {
+                loop {
+                    self.sweep().await;
+                    sleep(SWEEP_PAUSE_MIN).await;
+                    let has_logs = !self.inventory().is_empty();
+                    tokio::select! {
+                        _ = Box::pin(watcher.next()), if has_logs => {}
+                        () = self.0.saved.notified() => {}
+                        () = sleep(SWEEP_PAUSE_MAX) => {}
+                    }
                 }
+            };
+            tokio::select! {
+                () = Box::pin(sweeping) => {}
+                () = shutdown.wait() => {}
             }
-        };
-        tokio::select! {
-            () = Box::pin(sweeping) => {}
-            () = shutdown.wait() => {}
-        }
+        })
     }
 
     async fn sweep(&self) {
