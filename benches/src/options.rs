@@ -373,7 +373,11 @@ impl Options {
 /// The given path, or the program that `.ci/peers` unpacks.
 fn peer(chosen: Option<&PathBuf>, name: &str) -> PathBuf {
     let home = || std::env::home_dir().unwrap_or_else(|| PathBuf::from("/root"));
-    let usual = || home().join(".cache/portolan-peers/usr").join(name);
+    let peers = || {
+        std::env::var_os("PEERS")
+            .map_or_else(|| home().join(".cache/portolan-peers"), PathBuf::from)
+    };
+    let usual = || peers().join("usr").join(name);
     chosen.cloned().unwrap_or_else(usual)
 }
 
