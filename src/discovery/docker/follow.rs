@@ -92,38 +92,40 @@ pub fn follow_engine(
     agent: Agent,
     options: Options,
     networking: Networking,
-    mut shutdown: Shutdown,
+    shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let registrar = Registrar::new(agent.clone(), options);
-        let mut known = BTreeMap::new();
-        let (mut last_problem, mut has_run) = (LastProblem::default(), false);
-        let attempts = async {
-            loop {
-                // systemd starts a stopped Engine as soon as somebody connects to its socket.
-                let was_stopped = has_run && !engine_runs();
-                if was_stopped {
-                    registrar.problems.engine_fails("it is stopped");
-                } else {
-                    let Err(error) =
-                        Follower::run(&registrar, &networking, &mut known, &mut has_run).await;
-                    let why = engine_error(&error);
-                    registrar.problems.engine_fails(&why);
-                    if last_problem.is_new(&why) {
-                        tracing::warn!(why, "cannot follow the Docker Engine; will try again");
-                    }
+    Box::pin(follow(agent, options, networking, shutdown))
+}
+
+async fn follow(agent: Agent, options: Options, networking: Networking, mut shutdown: Shutdown) {
+    let registrar = Registrar::new(agent.clone(), options);
+    let mut known = BTreeMap::new();
+    let (mut last_problem, mut has_run) = (LastProblem::default(), false);
+    let attempts = async {
+        loop {
+            // systemd starts a stopped Engine as soon as somebody connects to its socket.
+            let was_stopped = has_run && !engine_runs();
+            if was_stopped {
+                registrar.problems.engine_fails("it is stopped");
+            } else {
+                let Err(error) =
+                    Follower::run(&registrar, &networking, &mut known, &mut has_run).await;
+                let why = engine_error(&error);
+                registrar.problems.engine_fails(&why);
+                if last_problem.is_new(&why) {
+                    tracing::warn!(why, "cannot follow the Docker Engine; will try again");
                 }
-                withdraw_ended(&registrar, &mut known).await;
-                sleep(RETRY_PAUSE).await;
             }
-        };
-        // Dropping these is safe: the agent completes each change that it has begun.
-        tokio::select! {
-            () = attempts => {}
-            never = registrar.problems.report(&agent) => match never {},
-            () = shutdown.wait() => {}
+            withdraw_ended(&registrar, &mut known).await;
+            sleep(RETRY_PAUSE).await;
         }
-    })
+    };
+    // Dropping these is safe: the agent completes each change that it has begun.
+    tokio::select! {
+        () = attempts => {}
+        never = registrar.problems.report(&agent) => match never {},
+        () = shutdown.wait() => {}
+    }
 }
 
 /// Deregisters the containers whose processes have ended while no Engine reports it.

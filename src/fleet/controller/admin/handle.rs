@@ -214,81 +214,82 @@ impl Admin {
         manner: Manner,
         is_confined: bool,
     ) -> BoxFuture<'a, Result<Accepted>> {
-        Box::pin(async move {
-            let Manner { is_dry_run, timeout } = manner;
-            for _ in 0..ATTEMPTS_MAX {
-                let Snapshot { records, mut state } =
-                    self.admit(name, change, manner, is_confined).await?;
-                if let (Change::Home(host), None, Some(home)) =
-                    (change, state.projects.get(name), state.data_homes.get(name))
-                {
-                    let home = move_data_home(&state, home, host)?;
-                    if is_dry_run || self.write_data_home(name, &home, &records).await? {
-                        return Ok(Accepted::default());
-                    }
-                    continue;
+        Box::pin(self.attempt(name, change, manner, is_confined))
+    }
+
+    async fn attempt(
+        &self,
+        name: &str,
+        change: &Change,
+        manner: Manner,
+        is_confined: bool,
+    ) -> Result<Accepted> {
+        let Manner { is_dry_run, timeout } = manner;
+        for _ in 0..ATTEMPTS_MAX {
+            let Snapshot { records, mut state } =
+                self.admit(name, change, manner, is_confined).await?;
+            if let (Change::Home(host), None, Some(home)) =
+                (change, state.projects.get(name), state.data_homes.get(name))
+            {
+                let home = move_data_home(&state, home, host)?;
+                if is_dry_run || self.write_data_home(name, &home, &records).await? {
+                    return Ok(Accepted::default());
                 }
-                let blob_of = |project: &str, id: &str| {
-                    Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
-                };
-                let blob = |id: &str| blob_of(name, id).cloned();
-                let (mut changed, mut relocation) = {
-                    let (first, now) =
-                        (self.first_record(&state, name, change), time::wall_seconds());
-                    let given = Given { first, now, blob: &blob };
-                    let changed = apply(&state, name, change, &given)?;
-                    let moves = matches!(change, Change::Home(_));
-                    let after = (name, &changed.project);
-                    let relocation =
-                        moves.then(|| relocation(&state, after, &given)).transpose()?;
-                    (changed, relocation)
-                };
-                if let Some(relocation) = &mut relocation {
-                    add_other_projects(&state, name, relocation, blob_of);
-                }
-                self.check_route_options(&state, name, &changed.project)?;
-                changed.project.timeout = timeout;
-                describe_version(name, &mut changed, &records);
-                let mut accepted = Accepted {
-                    revision: changed.project.revision,
-                    relocation,
-                    ..Accepted::default()
-                };
-                if let Change::Up(deployment) = change {
-                    accepted.templates = templates(&changed.project, |name, _| {
-                        deployment.services.contains_key(name)
-                    });
-                    accepted.decisions =
-                        self.review_networks(&state, name, &mut changed.project).await?;
-                    // The networks of Docker Compose have the same names, so the leader creates ours later.
-                    let is_due = !is_dry_run && deployment.take_over.is_none();
-                    if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
-                        let preferences =
-                            networks::preferences(&deployment.networks, &state.hosts, None);
-                        networks::create(directory, &self.name, &deployment.networks, &preferences)
-                            .await?;
-                    }
-                }
-                if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
-                    accepted.decisions = rollback_effects(name, before, &changed.project);
-                    accepted.templates = templates(&changed.project, |_, service| {
-                        service.started == accepted.revision
-                    });
-                }
-                if is_dry_run {
-                    assume_brought_home(&mut state, name, change, blob);
-                    accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
-                    return Ok(accepted);
-                }
-                if self
-                    .write(name, (change, &changed), &Snapshot { records, state }, is_confined)
-                    .await?
-                {
-                    return Ok(accepted);
+                continue;
+            }
+            let blob_of = |project: &str, id: &str| {
+                Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+            };
+            let blob = |id: &str| blob_of(name, id).cloned();
+            let (mut changed, mut relocation) = {
+                let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
+                let given = Given { first, now, blob: &blob };
+                let changed = apply(&state, name, change, &given)?;
+                let moves = matches!(change, Change::Home(_));
+                let after = (name, &changed.project);
+                let relocation = moves.then(|| relocation(&state, after, &given)).transpose()?;
+                (changed, relocation)
+            };
+            if let Some(relocation) = &mut relocation {
+                add_other_projects(&state, name, relocation, blob_of);
+            }
+            self.check_route_options(&state, name, &changed.project)?;
+            changed.project.timeout = timeout;
+            describe_version(name, &mut changed, &records);
+            let mut accepted =
+                Accepted { revision: changed.project.revision, relocation, ..Accepted::default() };
+            if let Change::Up(deployment) = change {
+                accepted.templates =
+                    templates(&changed.project, |name, _| deployment.services.contains_key(name));
+                accepted.decisions =
+                    self.review_networks(&state, name, &mut changed.project).await?;
+                // The networks of Docker Compose have the same names, so the leader creates ours later.
+                let is_due = !is_dry_run && deployment.take_over.is_none();
+                if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
+                    let preferences =
+                        networks::preferences(&deployment.networks, &state.hosts, None);
+                    networks::create(directory, &self.name, &deployment.networks, &preferences)
+                        .await?;
                 }
             }
-            refuse(format!("others change project {name} at the same time; try again"))
-        })
+            if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
+                accepted.decisions = rollback_effects(name, before, &changed.project);
+                accepted.templates =
+                    templates(&changed.project, |_, service| service.started == accepted.revision);
+            }
+            if is_dry_run {
+                assume_brought_home(&mut state, name, change, blob);
+                accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
+                return Ok(accepted);
+            }
+            if self
+                .write(name, (change, &changed), &Snapshot { records, state }, is_confined)
+                .await?
+            {
+                return Ok(accepted);
+            }
+        }
+        refuse(format!("others change project {name} at the same time; try again"))
     }
 
     fn first_record(&self, state: &State, name: &str, change: &Change) -> Project {

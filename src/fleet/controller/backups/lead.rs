@@ -27,25 +27,27 @@ const FAILURE_CHARS_MAX: usize = 1000;
 
 impl Backups {
     /// Runs until the shutdown. In a cluster that has never used backups, it only waits for one record.
-    pub fn run(self, mut shutdown: Shutdown) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let work = async {
-                let mut settings = store::records::<Raw>(&self.admin.client, SETTINGS).watch();
-                while settings.records().is_empty() {
-                    settings.next().await;
-                }
-                loop {
-                    if self.leads().await {
-                        Box::pin(self.lead()).await;
-                    }
-                    sleep(TICK).await;
-                }
-            };
-            tokio::select! {
-                () = work => {}
-                () = shutdown.wait() => {}
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_until(shutdown))
+    }
+
+    async fn run_until(self, mut shutdown: Shutdown) {
+        let work = async {
+            let mut settings = store::records::<Raw>(&self.admin.client, SETTINGS).watch();
+            while settings.records().is_empty() {
+                settings.next().await;
             }
-        })
+            loop {
+                if self.leads().await {
+                    Box::pin(self.lead()).await;
+                }
+                sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = shutdown.wait() => {}
+        }
     }
 
     async fn leads(&self) -> bool {

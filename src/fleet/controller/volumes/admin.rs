@@ -44,39 +44,44 @@ impl Admin {
         &'a self,
         change: &'a VolumeChange,
     ) -> BoxFuture<'a, Result<Option<Transfer>, AdminError>> {
-        Box::pin(async move {
-            let all = store::records::<Raw>(&self.client, "");
-            for _ in 0..ATTEMPTS_MAX {
-                let records = all.list().await?;
-                let mut state = State { servers: (self.servers)(), ..State::default() };
-                for (key, stored) in &records {
-                    state.apply(key, Some((&stored.value, stored.version().0)));
-                }
-                if let Some(key) = state.unreadable.first() {
-                    let why = format!("a newer version wrote {key}; upgrade this server");
-                    return Err(AdminError::Refused(why));
-                }
-                // Other programs read JSON's numbers with 53 bits.
-                let new = (time::random() >> 11, time::wall_seconds());
-                let (mut update, mut transfer) = apply(&state, change, new)?;
-                if let (VolumeChange::Begin(_), Some(begun)) =
-                    (change, update.transfers.list.last_mut())
-                {
-                    let blob = |project: &str, id: &str| {
-                        Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
-                    };
-                    begun.remappable.clone_from(&begun.volumes);
-                    begun.remappable.retain(|volume| is_remappable(&state, volume, blob));
-                    transfer = Some(begun.clone());
-                }
-                let operations = operations(&update, &all, |key| records.get(key));
-                if matches!(change, VolumeChange::Try(_))
-                    || self.client.transact(operations).await?.is_applied()
-                {
-                    return Ok(transfer);
-                }
+        Box::pin(self.attempt_volume_change(change))
+    }
+
+    async fn attempt_volume_change(
+        &self,
+        change: &VolumeChange,
+    ) -> Result<Option<Transfer>, AdminError> {
+        let all = store::records::<Raw>(&self.client, "");
+        for _ in 0..ATTEMPTS_MAX {
+            let records = all.list().await?;
+            let mut state = State { servers: (self.servers)(), ..State::default() };
+            for (key, stored) in &records {
+                state.apply(key, Some((&stored.value, stored.version().0)));
             }
-            Err(AdminError::Refused("others change volumes at the same time; try again".to_owned()))
-        })
+            if let Some(key) = state.unreadable.first() {
+                let why = format!("a newer version wrote {key}; upgrade this server");
+                return Err(AdminError::Refused(why));
+            }
+            // Other programs read JSON's numbers with 53 bits.
+            let new = (time::random() >> 11, time::wall_seconds());
+            let (mut update, mut transfer) = apply(&state, change, new)?;
+            if let (VolumeChange::Begin(_), Some(begun)) =
+                (change, update.transfers.list.last_mut())
+            {
+                let blob = |project: &str, id: &str| {
+                    Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+                };
+                begun.remappable.clone_from(&begun.volumes);
+                begun.remappable.retain(|volume| is_remappable(&state, volume, blob));
+                transfer = Some(begun.clone());
+            }
+            let operations = operations(&update, &all, |key| records.get(key));
+            if matches!(change, VolumeChange::Try(_))
+                || self.client.transact(operations).await?.is_applied()
+            {
+                return Ok(transfer);
+            }
+        }
+        Err(AdminError::Refused("others change volumes at the same time; try again".to_owned()))
     }
 }
