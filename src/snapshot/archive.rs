@@ -81,7 +81,7 @@ pub struct Meta {
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
 pub fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
-    let (meta, files) = read(archive, &mut [io::sink(); 4], usize::MAX / 2, 0)?;
+    let (meta, files) = read(archive, &mut [io::sink(); 4], usize::MAX / 2)?;
     let size = files.get(STATE).map_or(0, |file| file.length);
     let invalid =
         |error| ArchiveError::Meta(format!("failed to decode snapshot metadata: {error}"));
@@ -96,15 +96,14 @@ pub fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
     Ok(Meta { size, spaces, ..meta })
 }
 
-/// Writes `state.bin`, of at most `state_max` bytes, and the [`SPACE_FILES`] to the outputs. Together they may
-/// have `more_max` bytes more. Returns `meta.json` and the list of files. After an error, the outputs must not be used.
+/// Writes `state.bin` and the [`SPACE_FILES`] to the outputs. Together they may have `state_max` bytes.
+/// Returns `meta.json` and the list of files. After an error, the outputs must not be used.
 pub(super) fn read(
     archive: impl Read,
     [state, v3, v2, zookeeper]: &mut [impl Write; 4],
     state_max: usize,
-    more_max: usize,
 ) -> Result<(Vec<u8>, BTreeMap<&'static str, File>), ArchiveError> {
-    let max = state_max + more_max + 2 * FILE_BYTES_MAX;
+    let max = state_max + 2 * FILE_BYTES_MAX;
     let decoder = GzDecoder::new(io::BufReader::new(archive)).take(max as u64 + 1);
     let mut plain = Decompressed { decoder, error: None };
     let (mut meta, mut sums) = (Vec::new(), Vec::new());

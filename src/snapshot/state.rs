@@ -32,12 +32,12 @@ pub struct Unpacked {
     pub spaces: Vec<SpaceFile>,
 }
 
-/// Checks the checksums of an archive of Portolan or Consul, and decodes it. With its keyspaces, it may exceed
-/// the limit of the state by `more_max` bytes.
+/// Checks the checksums of an archive of Portolan or Consul, and decodes it. Its state and its keyspaces together
+/// may exceed the usual limit by `more_max` bytes.
 pub fn unpack(packed: &[u8], more_max: usize, pause: fn()) -> Result<Unpacked, ArchiveError> {
     let (mut contents, max) =
-        (<[Vec<u8>; 4]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len());
-    let (_, files) = archive::read(Pausing(packed, pause), &mut contents, max, more_max)?;
+        (<[Vec<u8>; 4]>::default(), limits::ARCHIVE_STATE_BYTES_MAX + MAGIC.len() + more_max);
+    let (_, files) = archive::read(Pausing(packed, pause), &mut contents, max)?;
     let [bytes, spaces @ ..] = contents;
     let spaces = SPACE_FILES.into_iter().zip(spaces).filter(|(name, _)| files.contains_key(name));
     let spaces = spaces.map(|(name, content)| SpaceFile::decode(name, &content.into()));

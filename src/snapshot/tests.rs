@@ -127,6 +127,13 @@ fn a_file_with_holes_is_refused_above_its_bound() {
 }
 
 #[test]
+fn an_administrator_may_restore_a_state_above_the_usual_limit() {
+    let large = gzip(&hole(STATE, base::limits::ARCHIVE_STATE_BYTES_MAX + 1024));
+    let after_the_state = super::unpack(&large, 2048, || {}).err();
+    assert_eq!(after_the_state, Some(ArchiveError::Missing(SUMS.to_owned())));
+}
+
+#[test]
 fn meta_json_has_the_fields_of_consul() {
     assert_eq!(
         String::from_utf8(meta_json(&peers(), 9)).unwrap(),

@@ -64,9 +64,7 @@ fn unpack_tree(file: Bytes) -> Result<Bytes, ImportError> {
     } else {
         let mut outputs: [&mut dyn Write; 4] =
             [&mut io::sink(), &mut io::sink(), &mut io::sink(), &mut rows];
-        archive::read(&file[..], &mut outputs, SPACE_BYTES_MAX, 0)
-            .ok()
-            .ok_or(ImportError::Damaged)?;
+        archive::read(&file[..], &mut outputs, SPACE_BYTES_MAX).ok().ok_or(ImportError::Damaged)?;
     }
     if rows.is_empty() { Err(ImportError::NoTree) } else { Ok(rows.into()) }
 }

@@ -24,6 +24,7 @@ pub const REFUSED_BODY_TIME_MAX: Duration = Duration::from_secs(1);
 /// during the restore.
 pub const ARCHIVE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Maximum length of the state inside such an archive, in bytes. This state is in memory too.
+/// The admin socket takes larger archives and states.
 pub const ARCHIVE_STATE_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// Maximum number of archives that a listener packs or unpacks at the same time. Each may take a
 /// gigabyte of memory, even if the archive has only a few kilobytes.
