@@ -20,7 +20,7 @@ use crate::harness::{
 };
 
 use super::cut::{local_reads_during_cuts, percentile};
-use super::internet::{HOSTS, Internet, PRIVATE, ROUND_TRIP, plug_in, unplug};
+use super::internet::{HOSTS, Internet, PRIVATE, ROUND_TRIP};
 use super::sites::{LIMIT, Site};
 
 /// What a remote read may take beyond a local one and a round trip, at the median.
@@ -166,7 +166,7 @@ impl World {
         let host = &self.internet.hosts(site)[victim];
         let began = Instant::now();
         if is_power_cut {
-            unplug(host);
+            host.unplug();
         }
         self.sites[site].cluster.servers[victim].kill().await;
         let mut reads = Vec::new();
@@ -184,7 +184,7 @@ impl World {
         );
         self.times.push((what, began.elapsed(), FAILOVER_MAX));
         if is_power_cut {
-            plug_in(host);
+            host.plug_in();
         }
         self.sites[site].restart().await;
         self.sites[site].wait_until_reaches(&self.sites[other].name).await;

@@ -7,6 +7,7 @@
 mod address;
 mod browser;
 mod capture;
+mod carrier;
 mod cluster;
 mod dns;
 mod engine;
@@ -23,6 +24,7 @@ mod writes;
 pub(crate) use address::free_address;
 pub(crate) use browser::{Browser, LOOKS};
 pub(crate) use capture::{Capture, Captured};
+pub(crate) use carrier::{Carrier, Line};
 pub(crate) use cluster::Cluster;
 pub(crate) use dns::{DnsResponse, Transport, dns_query};
 pub(crate) use engine::{Container, Engine};

@@ -168,6 +168,33 @@ impl Host {
         std::thread::scope(|scope| scope.spawn(entered).join()).expect("the thread runs")
     }
 
+    /// Sends the packets for these addresses to `gateway`.
+    pub(crate) fn route(&self, addresses: impl Iterator<Item = Ipv4Addr>, gateway: Ipv4Addr) {
+        let routes = addresses.map(|address| format!("route add {address} via {gateway}"));
+        // Without this, a carrier would receive packets that are too large to be sent on.
+        let segments = "link set eth0 gso_max_segs 1".to_owned();
+        self.ip(&routes.chain([segments]).collect::<Vec<_>>());
+    }
+
+    /// Silently drops all packets of this host, so that its kernel can't report the end of a process.
+    pub(crate) fn unplug(&self) {
+        self.nft(
+            "add table ip dead; add chain ip dead i { type filter hook input priority 0; policy drop; }; \
+             add chain ip dead o { type filter hook output priority 0; policy drop; }",
+        );
+    }
+
+    /// Undoes [`Host::unplug`].
+    pub(crate) fn plug_in(&self) {
+        self.nft("delete table ip dead");
+    }
+
+    /// Runs a script of `nft` on this host.
+    pub(crate) fn nft(&self, script: &str) {
+        let status = self.inside(|| Command::new("nft").arg(script).status());
+        assert!(status.expect("nft starts").success(), "nft {script}");
+    }
+
     /// Runs commands of `ip` on this host.
     pub(crate) fn ip(&self, lines: &[String]) {
         let done = self.namespace.ip(lines);
