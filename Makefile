@@ -8,13 +8,13 @@ SHELL := /bin/bash
 # Runs the process tests whose names follow, one at a time. `make test` or `make test-hosts` runs each of them too, in a shorter form.
 LONG = .ci/nextest run --workspace --locked --test all --profile long --no-capture
 # The same against the release program, with the limits on time that `make test` only prints.
-MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY=$(CURDIR)/target/release/portolan $(LONG)
+MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY="$(CURDIR)/target/release/portolan" $(LONG)
 # The parts of `make machines`. tests/hosts/traffic explains them; the last two need machines of their own.
 PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test test-hosts bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: slow-machines datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -83,6 +83,10 @@ timing: build ## the limits on time of registrations, failovers, sessions and fa
 partition: build ## five servers in network namespaces, every cut three times
 	PORTOLAN_PARTITION_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
+slow-machines: build ## idle elections and failovers by round trip and sync time; Consul and etcd beside
+	.ci/peers
+	$(MEASURED) slow_machines::
+
 datacenters: build ## three sites with delay, loss and NAT: remote reads, failovers, and local reads while a link is cut
 	$(MEASURED) datacenters::distance::
 
@@ -105,7 +109,7 @@ machines: build ## virtual machines with Debian's kernel: encryption between hos
 screenshots: setup ## the pictures in docs/images, from three Docker hosts and Chromium; those of all pages in target/screenshots
 	.ci/peers --all
 	mkdir -p target/screenshots
-	PORTOLAN_SCREENSHOTS=$(CURDIR)/target/screenshots $(LONG) compose::web::
+	PORTOLAN_SCREENSHOTS="$(CURDIR)/target/screenshots" $(LONG) compose::web::
 	cp target/screenshots/{overview-light,overview-phone,container-dark,project-light}.png docs/images/
 
 compose-speed: build ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS

@@ -89,6 +89,8 @@ mod scripts;
 #[cfg(test)]
 mod secure;
 #[cfg(test)]
+mod slow_machines;
+#[cfg(test)]
 mod tidy;
 #[cfg(test)]
 mod tls;

@@ -6,11 +6,10 @@
 
 use support::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
 
 use crate::limits::BARRIER_QUEUE;
 use crate::read_index::ReadIndex;
-use crate::status::Status;
+use crate::status::{Leadership, Status};
 use crate::wal::LogPosition;
 
 /// A caller that waits for a read index. It receives `None` if there is no leader.
@@ -20,10 +19,11 @@ pub(crate) type Waiter = oneshot::Sender<Option<LogPosition>>;
 pub(crate) fn start(
     reads: ReadIndex,
     status: watch::Receiver<Status>,
+    leadership: watch::Receiver<Leadership>,
     tasks: &Tasks,
 ) -> mpsc::Sender<Waiter> {
     let (barriers, waiters) = mpsc::channel(BARRIER_QUEUE);
-    tasks.spawn_until_shutdown(Barrier { reads, status }.run(waiters));
+    tasks.spawn_until_shutdown(Barrier { reads, status }.run(waiters, leadership));
     barriers
 }
 
@@ -35,7 +35,11 @@ struct Barrier {
 
 impl Barrier {
     /// Gets one read index after another, until the queue closes.
-    async fn run(self, mut queue: mpsc::Receiver<Waiter>) {
+    async fn run(
+        self,
+        mut queue: mpsc::Receiver<Waiter>,
+        mut leadership: watch::Receiver<Leadership>,
+    ) {
         let mut waiters = Vec::new();
         while queue.recv_many(&mut waiters, BARRIER_QUEUE).await > 0 {
             waiters.retain(|waiter: &Waiter| !waiter.is_closed());
@@ -43,7 +47,13 @@ impl Barrier {
                 continue;
             }
             failpoint!("barrier.round.before");
-            let index = timeout(self.reads.timeout, self.index()).await.unwrap_or(None);
+            leadership.mark_unchanged();
+            // A late answer counts, unless there is another leader to ask.
+            let index = tokio::select! {
+                biased;
+                index = self.index() => index,
+                _ = leadership.changed() => None,
+            };
             for waiter in waiters.drain(..) {
                 if waiter.send(index).is_err() {
                     tracing::trace!("the caller no longer waits for the read barrier");
@@ -60,8 +70,7 @@ impl Barrier {
         if leader == node {
             return self.reads.get(None).await;
         }
-        let ReadIndex { peers, timeout, .. } = &self.reads;
-        let answer = peers.read_index(leader, self.reads.vote(), *timeout).await;
+        let answer = self.reads.peers.read_index(leader, self.reads.vote()).await;
         answer.inspect_err(|error| tracing::debug!(%error, "the leader sent no read index")).ok()?
     }
 }

@@ -12,8 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, Instant as _, ServerState};
-use parking_lot::Mutex;
+use openraft::{ChangeMembers, ServerState};
 use support::tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -21,6 +20,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::barrier::Waiter;
 use crate::error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
 use crate::limits;
+use crate::liveness::{Contacts, Follower, Followers, Timeouts, Voter};
 use crate::machine::{Machine, StateMachine};
 use crate::options::{NodeId, Options, Peer};
 use crate::peer::{Halves, Listener, Peers};
@@ -28,7 +28,7 @@ use crate::propose::Proposal;
 use crate::read_index::is_reached;
 use crate::snapshot::SnapshotStore;
 use crate::start::start;
-use crate::status::{Leadership, Status, majority_age};
+use crate::status::{Leadership, Status};
 use crate::types::{Core, Position, Types};
 use crate::wal::Wal;
 
@@ -103,8 +103,9 @@ pub(crate) struct Inner {
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) fault: watch::Sender<Option<String>>,
-    /// When this node last had contact with a leader or, if it was the leader, with a majority.
-    pub(crate) contact: Arc<Mutex<Option<Instant>>>,
+    pub(crate) contacts: Contacts,
+    pub(crate) followers: Followers,
+    pub(crate) voter: Arc<Voter>,
 }
 
 impl Raft {
@@ -245,7 +246,8 @@ impl Raft {
     }
 
     /// Sends a request to another node's [`Inbound`] and waits for the answer. The request and the
-    /// answer may each be up to 8 MiB long.
+    /// answer may each be up to 8 MiB long. If the connection falls silent, this waits on until
+    /// another node leads.
     ///
     /// # Errors
     ///
@@ -298,24 +300,38 @@ impl Raft {
         self.inner.status.borrow().clone()
     }
 
-    /// The current term, if this node is the leader and a majority answered it within the minimum
-    /// election timeout; else `None`. This is for tasks that only the leader runs. Another node may
+    /// The current term, if this node is the leader and a majority answered it within
+    /// [`Timeouts::answer`]; else `None`. This is for tasks that only the leader runs. Another node may
     /// have become the leader meanwhile, so the state machine has to validate the proposals of such
     /// a task.
     pub fn confirmed_leader(&self) -> Option<u64> {
-        let metrics = self.inner.core.metrics();
-        let metrics = metrics.borrow_watched();
-        let age = majority_age(&metrics)?;
-        (age < self.inner.options.election.0).then_some(metrics.current_term)
+        self.inner.contacts.confirmed_term()
     }
 
     /// On the leader: for each other member, the time since it last answered a heartbeat or a
     /// replication request. Members that have never answered are missing. Empty on other nodes.
     pub fn contacts(&self) -> BTreeMap<NodeId, Duration> {
-        let metrics = self.inner.core.metrics();
-        let metrics = metrics.borrow_watched();
-        let answers = metrics.heartbeat.iter().flatten();
-        answers.filter_map(|(node, at)| Some((*node, at.as_ref()?.elapsed()))).collect()
+        self.inner.contacts.silences()
+    }
+
+    /// On the leader: how well each other member keeps up. Empty on other nodes.
+    pub fn followers(&self) -> BTreeMap<NodeId, Follower> {
+        self.inner.followers.all()
+    }
+
+    /// The present timeouts, and the measurements that they follow.
+    pub fn timeouts(&self) -> Timeouts {
+        self.inner.contacts.timeouts()
+    }
+
+    /// How many elections in the last minute replaced a leader that had neither stopped nor handed over.
+    pub fn recent_elections(&self) -> usize {
+        self.inner.contacts.recent_elections()
+    }
+
+    /// Whether this node has lost entries that it had acknowledged, and doesn't have them back yet.
+    pub fn is_refilling(&self) -> bool {
+        self.inner.voter.is_refilling()
     }
 
     /// The time since this node last had contact with a leader or, if it was the leader itself,
@@ -325,7 +341,7 @@ impl Raft {
         if self.confirmed_leader().is_some() {
             return Some(Duration::ZERO);
         }
-        self.inner.contact.lock().map(|contact| contact.elapsed())
+        self.inner.contacts.last_contact().map(|contact| contact.elapsed())
     }
 
     /// Adds a learner, a member without a vote. Returns when the change is committed. At that time,
@@ -406,8 +422,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// [`MembershipError::Unknown`] if the transfer takes longer than twice the maximum election
-    /// timeout.
+    /// [`MembershipError::Unknown`] if the transfer takes much longer than an election should.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), MembershipError> {
         let status = self.now();
         if !status.is_leader {
@@ -424,7 +439,8 @@ impl Raft {
         asked.map_err(|_fatal| MembershipError::Stopped)?;
         let mut changes = self.leadership();
         let led = |now: &Leadership| now.leader.is_some_and(|leader| leader != status.node);
-        match timeout(self.inner.options.election.1 * 2, changes.wait_for(led)).await {
+        let timeouts = self.timeouts();
+        match timeout(timeouts.handover() + timeouts.answer * 3, changes.wait_for(led)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_closed)) => Err(MembershipError::Stopped),
             Err(_elapsed) => {
@@ -480,7 +496,9 @@ impl Raft {
         retain: bool,
     ) -> Result<(), MembershipError> {
         failpoint!("membership.change.before");
-        if self.leads_after_removal() {
+        // A change takes effect once it is in the log, so a leader whose majority is silent begins none.
+        let is_unconfirmed = self.now().is_leader && self.confirmed_leader().is_none();
+        if is_unconfirmed || self.leads_after_removal() {
             return Err(MembershipError::NotLeader { leader: None });
         }
         let changed = self.inner.core.change_membership(members, retain).await;

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `handle`, `start` | the API of a running node, and how its parts are put together |
 //! | `propose`, `barrier`, `read_index` | how writes and linearizable reads are handled |
+//! | `liveness` | heartbeats, elections, and timeouts that follow the network and the disk |
 //! | `machine`, `log`, `types` | what openraft sees: the state machine, the log storage, our types |
 //! | `wal` | the log on disk |
 //! | `snapshot`, `schedule` | snapshots on disk, and when they are taken |
@@ -35,6 +36,8 @@
 //! - **Reads that wait at the same time share one read barrier**, on followers too. A barrier never
 //!   relies on a leader's lease, because a follower that restarts during the lease has forgotten
 //!   that it granted the lease.
+//! - **Slow is not dead.** Heartbeats and read barriers need no disk, a late answer still counts,
+//!   and a transfer fails only if no bytes move.
 //! - **Damage is never repaired by guessing.** When a node starts, it cuts off a torn tail of the
 //!   log, which was never acknowledged. Any other damage is a [`Fault`] that names the file and the
 //!   offset. After a failed write or sync no further write succeeds, and [`Raft::fault`] reports
@@ -77,6 +80,7 @@ mod error;
 pub mod fuzz;
 mod handle;
 mod limits;
+mod liveness;
 mod log;
 mod machine;
 mod options;
@@ -84,6 +88,7 @@ mod peer;
 mod propose;
 mod read_index;
 mod recover;
+mod samples;
 mod schedule;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -98,6 +103,7 @@ mod wal;
 
 pub use error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
 pub use handle::{Admitted, Inbound, Raft, TakeStream};
+pub use liveness::{Follower, Timeouts};
 pub use machine::{CheckpointJob, Entry, StateMachine, position_index};
 pub use options::{NodeId, Options, Peer, Sync};
 pub use peer::{Caller, CallerOptions, Encryption, Halves, Listener, ReadHalf, WriteHalf};

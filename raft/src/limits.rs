@@ -131,8 +131,30 @@ pub(crate) const ANSWER_PART: usize = MIB;
 /// maximum length. The value is the number of permits of a semaphore, so one permit is 1 KiB.
 pub(crate) const ANSWERS_KIB: usize = 512 * 1024;
 
-/// Maximum time to connect to a peer and to exchange the first frames.
+/// Maximum time for TCP to connect, and at first also for the whole opening of a connection. After
+/// that time a new attempt is quicker than TCP's own repetitions, whose pauses grow.
 pub(crate) const CONNECT_WAIT: Duration = Duration::from_millis(1500);
+
+/// Maximum time to open a connection to a distant peer. With encryption, that takes five round trips.
+pub(crate) const CONNECT_WAIT_MAX: Duration = Duration::from_secs(6);
+
+/// A control connection between nodes is checked with a ping after this silence at the latest.
+pub(crate) const CONTROL_PATIENCE_MAX: Duration = Duration::from_secs(2);
+
+/// How long a request that must not be repeated stays on a silent connection. After an outage of
+/// the network, TCP may need as long again until it repeats a packet.
+pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(20);
+
+/// Maximum wait for the answer to a ping, a pre-vote or a request for the read index. Such a request
+/// fails much earlier if its connection is silent.
+pub(crate) const PING_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// While a node receives a long request or waits for its disk, it sends a receipt this often.
+pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Maximum silence of a replication connection. A node of an earlier release sends no receipts, and
+/// an entry of the maximum size takes half of this time at 2 Mbit/s.
+pub(crate) const REPLICATION_SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// Idle time after which the system probes whether a connection still works, and the pause between
 /// two probes.
@@ -150,9 +172,9 @@ pub(crate) const SNAPSHOT_FILES_MAX: usize = 65_536;
 /// The transfer of a snapshot fails after this time without progress.
 pub(crate) const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 
-/// After a node has sent a snapshot to a peer, it takes no new snapshot for this long, because a
-/// new snapshot would purge the log entries that the peer needs next.
-pub(crate) const SNAPSHOT_CATCH_UP: Duration = Duration::from_secs(10);
+/// A peer that has got a snapshot needs the log entries after it, which a new snapshot would purge.
+/// So the leader takes none until the peer has caught up, or has made no progress for this long.
+pub(crate) const SNAPSHOT_CATCH_UP: Duration = Duration::from_secs(30);
 
 /// Pause after a failed snapshot. After each further failure, the pause is twice as long.
 pub(crate) const SNAPSHOT_RETRY_FIRST: Duration = Duration::from_secs(1);

@@ -10,30 +10,22 @@ use openraft::{OptionalSend, RaftTypeConfig};
 
 use crate::error::Fault;
 use crate::limits::BATCH_BYTES;
+use crate::options::NodeId;
 use crate::types::{self, LogId, RaftLogEntry, Types, Vote};
-use crate::wal::{LogPosition, Record, Wal};
+use crate::wal::{LogPosition, Record, VoteRecord, Wal};
 
 /// The log as openraft sees it. Cheap to clone: openraft reads the log through clones.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     wal: Wal,
     /// The node that this log belongs to.
-    #[cfg(feature = "sim")]
-    node: crate::NodeId,
+    node: NodeId,
 }
 
 impl LogStore {
     /// The log of `node`.
-    #[cfg_attr(
-        not(feature = "sim"),
-        expect(unused_variables, reason = "only a simulation needs it")
-    )]
-    pub(crate) fn new(wal: Wal, node: crate::NodeId) -> LogStore {
-        LogStore {
-            wal,
-            #[cfg(feature = "sim")]
-            node,
-        }
+    pub(crate) fn new(wal: Wal, node: NodeId) -> LogStore {
+        LogStore { wal, node }
     }
 
     /// Reads the entries of `range`. Stops after `bytes` of payload, but returns at least one
@@ -56,10 +48,19 @@ impl LogStore {
 /// older entries were never committed, so this function cuts them off. openraft would treat them as
 /// damage.
 ///
+/// The vote of the applied entry's term may be lost in the same way. A leader of an older term could
+/// then append behind that entry, so this function takes the term.
+///
 /// # Errors
 ///
 /// The log is closed.
 pub(crate) async fn reconcile(wal: &Wal, applied: Option<LogPosition>) -> Result<bool, Fault> {
+    if let Some(LogPosition { term, .. }) = applied
+        && wal.vote().map_or(0, |vote| vote.term) < term
+    {
+        let saved = wal.save_vote(VoteRecord::for_nobody(term)).await;
+        saved.map_err(|error| Fault(format!("the term could not be stored: {error}")))?;
+    }
     let (_, last) = wal.ends();
     if let (Some(applied), Some(last)) = (applied, last)
         && last.term < applied.term
@@ -136,12 +137,20 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
+    /// openraft's core does nothing else during this call, so a disk that hangs would stop reads too.
+    /// Therefore only a candidate waits here for its own vote. For all other votes, the answers to
+    /// peers wait instead: see [`Wal::vote_synced`].
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         failpoint!("vote.save.before", io::Error::other);
         let record = types::vote_record(vote);
-        self.wal.save_vote(record).await?;
+        let is_candidate = record.node == self.node && !record.committed;
+        if is_candidate {
+            self.wal.save_vote(record).await?;
+        } else {
+            self.wal.queue_vote(record).await?;
+        }
         #[cfg(feature = "sim")]
-        if let Some(world) = crate::sim::world() {
+        if let Some(world) = crate::sim::world().filter(|_| is_candidate || record.committed) {
             world.witness.votes(self.node, record);
         }
         failpoint!("vote.saved.before_reply");
@@ -175,7 +184,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.wal.purge(types::position(upto)).await
+        self.wal.queue_purge(types::position(upto)).await
     }
 }
 

@@ -45,15 +45,14 @@ pub struct Options {
     /// Folder for the log and the snapshots. It is created if it is missing, and locked while in
     /// use.
     pub dir: PathBuf,
-    /// How often an idle leader sends a heartbeat.
+    /// How often a leader sends a heartbeat.
     pub heartbeat: Duration,
-    /// Minimum and maximum time without a heartbeat after which a follower starts an election. Half
-    /// of the maximum is the leader's lease, during which a follower votes for nobody else. The
-    /// lease must be longer than two heartbeat intervals; the minimum should be longer than the
-    /// lease.
+    /// Minimum and maximum time without a heartbeat after which a follower starts an election. Both
+    /// grow with the round trip: see [`crate::Timeouts`]. The minimum must be longer than two
+    /// heartbeat intervals.
     pub election: (Duration, Duration),
     /// How many replication requests the leader may send to a follower before the follower has
-    /// answered the first of them.
+    /// answered the first of them. It sends more to a follower that is slow to answer.
     pub window: usize,
     /// Size of one file of the log, in bytes; 4 KiB to 1 GiB.
     pub segment_bytes: u64,

@@ -4,21 +4,19 @@
 //! the batch has. So while one batch is being replicated, new proposals are collected for a few
 //! milliseconds and then sent together.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::async_runtime::watch::WatchReceiver;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::error::ProposeError;
 use crate::limits::{LEADER_RETRY, PROPOSE_BATCH, PROPOSE_BATCHES, PROPOSE_PAUSE};
+use crate::liveness::Contacts;
 use crate::options::NodeId;
 use crate::peer::Peers;
-use crate::status::majority_age;
 use crate::types::{Core, Payload, Types};
 
 /// A proposal and the caller that waits for its reply.
@@ -28,13 +26,11 @@ pub(crate) struct Proposal {
 }
 
 /// Submits the proposals of the queue in batches, until the queue closes.
-///
-/// `lease` is how long openraft accepts proposals after a majority last answered the leader.
 pub(crate) async fn run(
     core: Core,
     peers: Peers,
+    contacts: Contacts,
     mut queue: mpsc::Receiver<Proposal>,
-    lease: Duration,
 ) {
     let mut under_way = FuturesUnordered::new();
     let mut batch = Vec::new();
@@ -46,9 +42,9 @@ pub(crate) async fn run(
             tokio::task::yield_now().await;
         }
         // If the leader has lost its majority, pending batches may never end. In this case the
-        // limit does not apply: openraft refuses new proposals at once, and their callers should
+        // limit does not apply: new proposals are refused at once, and their callers should
         // get this answer.
-        let room = under_way.len() < PROPOSE_BATCHES || !has_majority(&core, lease);
+        let room = under_way.len() < PROPOSE_BATCHES || contacts.confirmed_term().is_none();
         let busy = !under_way.is_empty();
         let pauses = busy && Instant::now() < pause_until;
         // Every branch is cancel safe: it takes nothing from its queue before it is ready.
@@ -65,6 +61,10 @@ pub(crate) async fn run(
                 if taken == 0 {
                     return;
                 }
+                if contacts.confirmed_term().is_none() {
+                    refuse(&core, std::mem::take(&mut batch));
+                    continue;
+                }
                 pause_until = Instant::now() + PROPOSE_PAUSE;
                 // `FuturesUnordered` first polls futures in the order of pushing, so the batches
                 // stay in order.
@@ -76,9 +76,21 @@ pub(crate) async fn run(
     }
 }
 
-/// Whether this node is the leader and a majority answered it within `lease`.
-fn has_majority(core: &Core, lease: Duration) -> bool {
-    majority_age(&core.metrics().borrow_watched()).is_some_and(|age| age < lease)
+/// Answers the proposals of a node that doesn't lead, or whose majority is silent. In its log, their
+/// outcome would be unknown for a long time.
+fn refuse(core: &Core, batch: Vec<Proposal>) {
+    let metrics = core.metrics();
+    let metrics = metrics.borrow_watched();
+    let error = match metrics.running_state {
+        Ok(()) => {
+            let leader = metrics.current_leader.filter(|leader| *leader != metrics.id);
+            ProposeError::NotLeader { leader }
+        }
+        Err(_) => ProposeError::Stopped,
+    };
+    for Proposal { reply, .. } in batch {
+        answer(reply, Err(error.clone()));
+    }
 }
 
 /// Proposes a batch and sends the replies. Returns the index of the last entry of the batch that

@@ -6,32 +6,31 @@
 //! voted for this leader last. These votes replace the round of heartbeats in Ongaro, "Consensus:
 //! Bridging Theory and Practice", section 6.4: each node has its last vote in memory, so it can
 //! answer without openraft's core. A follower that requests the read index sends its own last vote
-//! with the request. With three voters, this vote and the leader's are already a majority. If the
-//! votes are not enough, openraft does its round of heartbeats.
+//! with the request. With three voters, this vote and the leader's are already a majority. None of
+//! this needs a disk.
 //!
 //! # Decisions
 //!
 //! - **Votes, never a lease.** When a node restarts, it forgets a lease, but not its vote.
-//! - **The index is the end of the leader's log**, not what the leader has applied: another node
-//!   may have applied more entries than the leader, and clients may have read their effects.
+//! - **The index is the leader's commit index**, not what the leader has applied: another node may
+//!   have applied more entries than the leader, and clients may have read their effects. It is not
+//!   the end of the log either, because a read would then wait for the disks.
 //! - **At first, a leader asks only as many voters as it needs for a majority.** It asks the other
 //!   voters when one of the first does not answer soon.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::{ReadPolicy, ServerState};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use crate::limits::VOTE_PATIENCE;
 use crate::options::NodeId;
 use crate::peer::Peers;
-use crate::types::{Core, Position, position};
+use crate::types::{Core, StoredMembership};
 use crate::wal::{LogPosition, VoteRecord, Wal};
 
 /// Finds the read index on the leader. Cheap to clone.
@@ -41,24 +40,14 @@ pub(crate) struct ReadIndex {
     core: Core,
     wal: Wal,
     pub(crate) peers: Peers,
-    /// The position up to which the state machine has applied the log.
-    progress: watch::Receiver<Position>,
-    /// How long other nodes may take to report their vote.
-    pub(crate) timeout: Duration,
     /// Voters that did not confirm this leader the last time. The leader asks them only after all
     /// others.
     unresponsive: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 impl ReadIndex {
-    /// `timeout` is how long other nodes may take to report their vote.
-    pub(crate) fn new(
-        node: NodeId,
-        (core, wal, peers): (Core, Wal, Peers),
-        progress: watch::Receiver<Position>,
-        timeout: Duration,
-    ) -> ReadIndex {
-        ReadIndex { node, core, wal, peers, progress, timeout, unresponsive: Arc::default() }
+    pub(crate) fn new(node: NodeId, core: Core, wal: Wal, peers: Peers) -> ReadIndex {
+        ReadIndex { node, core, wal, peers, unresponsive: Arc::default() }
     }
 
     /// The last vote of this node.
@@ -66,29 +55,12 @@ impl ReadIndex {
         self.wal.vote()
     }
 
-    /// The read index; `None` if this node is not the leader. `follower` is the node that requested
-    /// the read index, with the last vote of that node.
+    /// The read index; `None` unless the last votes of a majority are for this node. `follower` is the
+    /// node that requested the read index, with the last vote of that node.
     pub(crate) async fn get(&self, follower: Option<(NodeId, VoteRecord)>) -> Option<LogPosition> {
-        if let Some(position) = self.confirm_by_votes(follower).await {
-            return Some(position);
-        }
-        match self.core.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => Some(position(*linearizer.read_log_id().log_id())),
-            Err(error) => {
-                tracing::debug!(%error, "could not confirm the leadership for a read");
-                None
-            }
-        }
-    }
-
-    /// The read index, if the last votes of a majority are for this node; else `None`.
-    async fn confirm_by_votes(
-        &self,
-        follower: Option<(NodeId, VoteRecord)>,
-    ) -> Option<LogPosition> {
         let own = self.vote().filter(|vote| vote.committed && vote.node == self.node)?;
         let voters: BTreeSet<NodeId> =
-            self.progress.borrow().membership.configs.iter().flatten().copied().collect();
+            self.core.metrics().borrow_watched().membership_config.voter_ids().collect();
         let mut supporters = BTreeSet::from([self.node]);
         supporters
             .extend(follower.filter(|(_, vote)| same_leader(own, *vote)).map(|(node, _)| node));
@@ -108,7 +80,7 @@ impl ReadIndex {
         voters: &BTreeSet<NodeId>,
         mut supporters: BTreeSet<NodeId>,
     ) -> Option<LogPosition> {
-        let ask = |node: NodeId| async move { (node, self.peers.vote(node, self.timeout).await) };
+        let ask = |node: NodeId| async move { (node, self.peers.vote(node).await) };
         let (mut first, mut others) = voters_to_ask(voters, &supporters, &self.unresponsive.lock());
         let mut asked: FuturesUnordered<_> = first.iter().copied().map(ask).collect();
         let patience = tokio::time::sleep(VOTE_PATIENCE);
@@ -142,21 +114,25 @@ impl ReadIndex {
         }
     }
 
-    /// The end of this node's log, if this node is the leader that `own` elected and the nodes in
-    /// `supporters` are a majority; else `None`. All committed entries are in the leader's log.
+    /// The read index, if this node is the leader that `own` elected and the nodes in `supporters` are
+    /// a majority; else `None`.
     fn confirmed(&self, own: VoteRecord, supporters: &BTreeSet<NodeId>) -> Option<LogPosition> {
+        let metrics = self.core.metrics();
+        let metrics = metrics.borrow_watched();
         // After a restart, the node still has the vote that elected it but is no longer the leader.
-        let leads = {
-            let metrics = self.core.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.state == ServerState::Leader && metrics.current_term == own.term
-        };
-        let (_, last) = self.wal.ends();
-        // The first entry of a leader's own term comes after everything that was committed in
-        // earlier terms. Without this entry, the leader can't know the read index yet.
-        let last = last.filter(|last| leads && last.term == own.term)?;
-        let agreed = is_majority(&self.progress.borrow(), self.wal.membership(), supporters);
-        agreed.then_some(last)
+        let leads = metrics.state == ServerState::Leader && metrics.current_term == own.term;
+        if !leads || !is_majority(&metrics.membership_config, self.wal.membership(), supporters) {
+            return None;
+        }
+        match self.wal.committed().filter(|committed| committed.term == own.term) {
+            // A follower may be told of a commit a moment before this node's log is.
+            Some(LogPosition { term, index }) => {
+                Some(LogPosition { term, index: index.max(self.peers.announced_commit()) })
+            }
+            // A new leader doesn't know yet what was committed in earlier terms. But all of that
+            // comes before the first entry of its own term.
+            None => self.wal.ends().1.filter(|last| last.term == own.term),
+        }
     }
 }
 
@@ -190,12 +166,15 @@ pub(crate) fn is_reached(index: LogPosition, applied: Option<LogPosition>) -> bo
     applied.is_some_and(|at| at.index >= index.index || at.term > index.term)
 }
 
-/// Whether `supporters` are a majority of the voters at `position`. `changed` is the index of the
-/// newest membership change in the log. Returns false until this change is applied.
-fn is_majority(position: &Position, changed: Option<u64>, supporters: &BTreeSet<NodeId>) -> bool {
-    // Until the newest change is applied, the sets of voters in `position` are outdated.
-    let settled = changed <= position.membership_at.map(|at| at.index);
-    let sets = &position.membership.configs;
+/// Whether `supporters` are a majority of the voters. `changed` is the index of the newest membership
+/// change in the log. Returns false while `membership` is older than that.
+fn is_majority(
+    membership: &StoredMembership,
+    changed: Option<u64>,
+    supporters: &BTreeSet<NodeId>,
+) -> bool {
+    let settled = changed <= membership.log_id().map(|at| at.index);
+    let sets = membership.membership().get_joint_config();
     let majority = |set: &BTreeSet<NodeId>| set.intersection(supporters).count() * 2 > set.len();
     settled && !sets.is_empty() && sets.iter().all(majority)
 }
@@ -237,13 +216,14 @@ mod tests {
 
     #[test]
     fn only_a_majority_of_the_settled_members_confirms() {
-        let position = |configs: &[&[NodeId]]| Position {
-            membership_at: Some(LogPosition { term: 6, index: 40 }),
-            membership: MembershipRecord {
+        let position = |configs: &[&[NodeId]]| {
+            let nodes = configs.iter().copied().flatten().map(|node| (*node, Arc::default()));
+            let record = MembershipRecord {
                 configs: configs.iter().map(|set| set.iter().copied().collect()).collect(),
-                ..MembershipRecord::default()
-            },
-            ..Position::default()
+                nodes: nodes.collect(),
+            };
+            let at = crate::types::log_id(LogPosition { term: 6, index: 40 });
+            StoredMembership::new(Some(at), record.into_membership().unwrap())
         };
         let three: &[&[NodeId]] = &[&[1, 2, 3]];
         let joint: &[&[NodeId]] = &[&[1, 2, 3], &[3, 4, 5]];

@@ -12,12 +12,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::limits::{ENTRIES_OVERDUE_MAX, LOG_BYTES_BEFORE_SNAPSHOT};
+use crate::limits::{ENTRIES_OVERDUE_MAX, LOG_BYTES_BEFORE_SNAPSHOT, SNAPSHOT_CATCH_UP};
+use crate::liveness::{Follower, Followers};
 use crate::options::{NodeId, Options};
 use crate::peer::Peers;
 use crate::status::Status;
 use crate::types::Core;
 use crate::wal::Wal;
+
+/// A follower that lags by less than this has caught up.
+const CAUGHT_UP: Duration = Duration::from_secs(2);
 
 /// The rules for the snapshots of one node.
 pub(crate) struct Schedule {
@@ -27,6 +31,7 @@ pub(crate) struct Schedule {
     /// As [`Options::snapshot_pause`].
     pause: Duration,
     peers: Peers,
+    followers: Followers,
 }
 
 /// The last requested snapshot, and when the next one may follow.
@@ -44,9 +49,9 @@ struct Last {
 
 impl Schedule {
     /// Takes the rules from the options.
-    pub(crate) fn new(options: &Options, peers: Peers) -> Self {
+    pub(crate) fn new(options: &Options, peers: Peers, followers: Followers) -> Self {
         let Options { node, snapshot_every, snapshot_pause, .. } = *options;
-        Self { node, every: snapshot_every.max(1), pause: snapshot_pause, peers }
+        Self { node, every: snapshot_every.max(1), pause: snapshot_pause, peers, followers }
     }
 
     /// Requests a snapshot whenever one is due, until the node stops.
@@ -71,7 +76,7 @@ impl Schedule {
             };
             let new = applied.saturating_sub(last.entry.max(snapshot));
             let grown = wal.appended() - last.bytes >= LOG_BYTES_BEFORE_SNAPSHOT;
-            let due = new >= self.every && !self.peers.need_log();
+            let due = new >= self.every && !self.is_log_needed();
             pauses = due && last.pauses(new - self.every, Instant::now());
             if applied > snapshot && (grown || (due && !pauses)) {
                 last = self.last(applied, &wal);
@@ -82,10 +87,24 @@ impl Schedule {
         }
     }
 
+    fn is_log_needed(&self) -> bool {
+        self.peers.need_log(|node, sent| {
+            let follower = self.followers.all().remove(&node);
+            follower.is_some_and(|follower| is_catching_up(&follower, sent, Instant::now()))
+        })
+    }
+
     /// Describes a snapshot that is requested at this moment.
     fn last(&self, entry: u64, wal: &Wal) -> Last {
         Last::new(self.node, entry, wal.appended(), (Instant::now(), self.pause))
     }
+}
+
+/// Whether a follower that has got a snapshot at `sent` is still behind, and makes progress.
+fn is_catching_up(follower: &Follower, sent: Instant, now: Instant) -> bool {
+    let advanced = follower.advanced.filter(|advanced| *advanced > sent);
+    let has_caught_up = advanced.is_some() && follower.lag.is_some_and(|lag| lag < CAUGHT_UP);
+    !has_caught_up && now < advanced.unwrap_or(sent) + SNAPSHOT_CATCH_UP
 }
 
 impl Last {
@@ -124,6 +143,23 @@ mod tests {
         assert!(!last.pauses(ENTRIES_OVERDUE_MAX, now));
         assert!(last.pauses(0, now + PAUSE / 2));
         assert!(!last.pauses(0, now + PAUSE * 2));
+    }
+
+    #[test]
+    fn the_log_is_kept_while_a_follower_makes_progress_after_its_snapshot() {
+        let sent = Instant::now();
+        let at = |second| sent + Duration::from_secs(second);
+        for (case, advanced, lag, now, is_kept) in [
+            ("it has just got the snapshot", None, Some(0), 1, true),
+            ("it never answers", None, None, 31, false),
+            ("it is slow", Some(590), Some(200), 600, true),
+            ("it has stopped", Some(560), Some(200), 600, false),
+            ("it has caught up", Some(599), Some(0), 600, false),
+        ] {
+            let lag = lag.map(Duration::from_secs);
+            let follower = Follower { advanced: advanced.map(at), lag, ..Follower::default() };
+            assert_eq!(is_catching_up(&follower, sent, at(now)), is_kept, "{case}");
+        }
     }
 
     #[test]

@@ -1,39 +1,36 @@
 //! Starts a node: creates its parts in order, connects them, and keeps its status up to date.
 //!
 //! [`start`] is the place to see how the parts of this crate belong together.
-//!
-//! # Election timeouts
-//!
-//! By default, a follower starts an election after 0.9 to 1.4 s without a leader. openraft first
-//! waits for the leader's lease to end, and then for a random timeout. The lease is as long as the
-//! longest random timeout. So the lease and the longest random timeout are each half of the maximum
-//! time without a leader: see [`lease`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
-use parking_lot::Mutex;
 use support::tasks::{Tasks, blocking};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::Instant;
 
 use crate::barrier;
 use crate::error::{Fault, set_fault};
 use crate::handle::{Inbound, Inner};
 use crate::limits;
+use crate::liveness::{Campaign, Contacts, Followers, Heartbeats, Refill, Voter};
 use crate::log::{self, LogStore};
 use crate::machine::{Adapter, Machine, StateMachine};
 use crate::options::Options;
-use crate::peer::{Agents, Identity, Listener, Peers, PreVote, Server};
+use crate::peer::{Agents, Identity, Listener, Peers, Server};
 use crate::propose;
 use crate::read_index::ReadIndex;
 use crate::schedule::Schedule;
 use crate::snapshot::SnapshotStore;
-use crate::status::{Configurations, Leadership, Status, majority_age};
+use crate::status::{Configurations, Leadership, Status};
 use crate::types::{Core, Position};
 use crate::wal::{Wal, WalOptions};
+
+/// openraft's own limits for the answers to heartbeats and votes, and its lease. They are so long that
+/// they never decide anything: see `liveness`.
+const OPENRAFT_HEARTBEAT: Duration = Duration::from_mins(1);
+const OPENRAFT_ELECTION: (Duration, Duration) = (Duration::from_mins(2), Duration::from_mins(3));
 
 /// Reads the log, applies the entries that are known to be committed, then serves peers.
 pub(crate) async fn start(
@@ -58,43 +55,27 @@ pub(crate) async fn start(
     let progress = watch::Sender::new(Position::default());
     let applied = progress.subscribe();
     let adapter = Adapter::new(machine.clone(), Arc::clone(&snapshots), position, progress);
-    let peers = Peers::new(identity(&options), tasks.clone());
-    let core = match adapter {
-        Ok(adapter) => start_core(&options, &peers, &wal, adapter).await,
-        Err(fault) => Err(fault),
+    let contacts = Contacts::new(&options, wal.clone());
+    let peers = Peers::new(Identity::of(&options), contacts.clone(), tasks.clone());
+    let started = async {
+        let adapter = adapter?;
+        let refill = Refill::open(&options.dir, wal.clone(), applied.clone(), tasks)?;
+        Ok((start_core(&options, &peers, &wal, adapter).await?, refill))
     };
-    let core = match core {
-        Ok(core) => core,
+    let (core, refill) = match started.await {
+        Ok(started) => started,
         Err(fault) => return Err(stop_parts((machine, wal), tasks, fault).await),
     };
     let replayed = applied.borrow().applied;
     tracing::info!(node, applied = ?replayed, "replayed the log up to the last committed entry");
     let (proposals, queue) = mpsc::channel(limits::PROPOSE_QUEUE);
-    tasks.spawn_until_shutdown(propose::run(core.clone(), peers.clone(), queue, lease(&options)));
-    let contact = Arc::new(Mutex::new(None));
-    let (status, leadership) =
-        follow_metrics(&core, &peers, tasks, fault.clone(), Arc::clone(&contact));
-    let asked = (core.clone(), wal.clone(), peers.clone());
-    let reads = ReadIndex::new(node, asked, applied.clone(), options.election.0);
-    let barriers = barrier::start(reads.clone(), status.clone(), tasks);
-    let schedule = Schedule::new(&options, peers.clone());
-    tasks.spawn_until_shutdown(schedule.run(core.clone(), wal.clone(), status.clone()));
-    let server = Server {
-        node,
-        cluster: options.cluster.as_str().into(),
-        wire: options.wire.clone(),
-        core: core.clone(),
-        reads,
-        inbound,
-        snapshots: Arc::clone(&snapshots),
-        agents: Agents::default(),
-        pre_vote: peers.pre_vote(),
-        contact: Arc::clone(&contact),
-    };
-    failpoint!("start.peers.before");
-    tasks.spawn_until_shutdown(server.run(listener, tasks.clone()));
-    tracing::info!(node, "accepting connections of peers");
-    Ok(Inner {
+    tasks.spawn_until_shutdown(propose::run(core.clone(), peers.clone(), contacts.clone(), queue));
+    let (status, leadership) = follow_metrics(&core, &peers, &contacts, tasks, fault.clone());
+    let reads = ReadIndex::new(node, core.clone(), wal.clone(), peers.clone());
+    let inner = Inner {
+        barriers: barrier::start(reads.clone(), status.clone(), leadership.clone(), tasks),
+        voter: Arc::new(Voter::new(node, wal.clone(), contacts.clone(), refill)),
+        followers: Followers::new(contacts.clone()),
         options,
         core,
         wal,
@@ -104,13 +85,57 @@ pub(crate) async fn start(
         tasks: tasks.clone(),
         proposals,
         proposal_memory: Semaphore::new(limits::PROPOSE_KIB),
-        barriers,
         applied,
         status,
         leadership,
         fault,
-        contact,
-    })
+        contacts,
+    };
+    start_timers(&inner);
+    serve_peers(&inner, listener, reads, inbound);
+    Ok(inner)
+}
+
+/// Starts the tasks that decide when to send heartbeats, to hold elections and to take snapshots.
+fn start_timers(inner: &Inner) {
+    let Inner { core, wal, peers, contacts, followers, tasks, .. } = inner;
+    let heartbeats = Heartbeats {
+        core: core.clone(),
+        wal: wal.clone(),
+        peers: peers.clone(),
+        contacts: contacts.clone(),
+        followers: followers.clone(),
+    };
+    tasks.spawn_until_shutdown(heartbeats.run(inner.leadership.clone()));
+    let campaign = Campaign {
+        core: core.clone(),
+        peers: peers.clone(),
+        contacts: contacts.clone(),
+        voter: Arc::clone(&inner.voter),
+    };
+    tasks.spawn_until_shutdown(campaign.run());
+    let schedule = Schedule::new(&inner.options, peers.clone(), followers.clone());
+    tasks.spawn_until_shutdown(schedule.run(core.clone(), wal.clone(), inner.status.clone()));
+}
+
+fn serve_peers(inner: &Inner, listener: Listener, reads: ReadIndex, inbound: Arc<dyn Inbound>) {
+    let Options { node, cluster, wire, .. } = &inner.options;
+    let server = Server {
+        node: *node,
+        cluster: cluster.as_str().into(),
+        wire: wire.clone(),
+        core: inner.core.clone(),
+        reads,
+        inbound,
+        snapshots: Arc::clone(&inner.snapshots),
+        agents: Agents::default(),
+        wal: inner.wal.clone(),
+        voter: Arc::clone(&inner.voter),
+        contacts: inner.contacts.clone(),
+    };
+    failpoint!("start.peers.before");
+    inner.tasks.spawn_until_shutdown(server.run(listener, inner.tasks.clone()));
+    tracing::info!(node, "accepting connections of peers");
 }
 
 /// Stops what was started before a fault; returns the fault.
@@ -139,17 +164,6 @@ pub(crate) async fn open_log(
     opened.map_err(|e| Fault(format!("the log could not be read: {e}")))?
 }
 
-fn identity(options: &Options) -> Identity {
-    Identity {
-        node: options.node,
-        cluster: options.cluster.clone(),
-        wire: options.wire.clone(),
-        window: options.window,
-        patience: options.election.0,
-        pre_vote: Arc::new(PreVote::new(election_timeout(options))),
-    }
-}
-
 /// Makes the log consistent with the state machine, then starts openraft's core.
 async fn start_core(
     options: &Options,
@@ -172,31 +186,26 @@ async fn start_core(
     Ok(core)
 }
 
-/// The leader's lease: for this long after its last contact with the leader, a follower votes for
-/// no other node.
-fn lease(options: &Options) -> Duration {
-    options.election.1 / 2
-}
-
-/// The minimum random timeout, which is also the minimum pause between two elections that the same
-/// node starts. This timeout must be longer than the maximum pause between two heartbeats, which is
-/// one and a half heartbeat intervals and a tick.
-fn election_timeout(options: &Options) -> Duration {
-    options.election.0.saturating_sub(lease(options)).max(options.heartbeat * 2)
-}
-
 /// Converts the options to openraft's configuration.
 fn config(options: &Options) -> Result<Config, Fault> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let heartbeat = millis(options.heartbeat);
+    let Options { heartbeat, election: (shortest, longest), .. } = *options;
+    if heartbeat.is_zero() || shortest <= heartbeat * 2 || longest < shortest {
+        let what = format!(
+            "heartbeats every {heartbeat:?} and elections after {shortest:?} to {longest:?}"
+        );
+        return Err(Fault(format!("options: {what} do not fit together")));
+    }
     let config = Config {
         cluster_name: options.cluster.clone(),
-        heartbeat_interval: heartbeat,
-        heartbeat_min_interval: Some(heartbeat / 2),
-        election_timeout_min: millis(election_timeout(options)),
-        election_timeout_max: millis(lease(options)),
-        enable_pre_vote: Some(true),
-        quorum_loss_probe_interval: Some(millis(options.election.1).saturating_mul(2)),
+        enable_tick: false,
+        enable_elect: false,
+        heartbeat_interval: millis(OPENRAFT_HEARTBEAT),
+        heartbeat_min_interval: Some(millis(heartbeat / 2)),
+        election_timeout_min: millis(OPENRAFT_ELECTION.0),
+        election_timeout_max: millis(OPENRAFT_ELECTION.1),
+        // A follower that has lost entries gets them again: see `liveness::Refill`.
+        allow_log_reversion: Some(true),
         enable_leader_restore: Some(false),
         max_payload_entries: limits::BATCH_ENTRIES as u64,
         snapshot_policy: SnapshotPolicy::Never,
@@ -209,22 +218,23 @@ fn config(options: &Options) -> Result<Config, Fault> {
 }
 
 /// Starts the task that follows openraft's metrics. It updates the status, the addresses of the
-/// peers and the last contact with a majority, and reports a fault when openraft's core fails.
+/// peers and the contacts, and reports a fault when openraft's core fails.
 fn follow_metrics(
     core: &Core,
     peers: &Peers,
+    contacts: &Contacts,
     tasks: &Tasks,
     fault: watch::Sender<Option<String>>,
-    contact: Arc<Mutex<Option<Instant>>>,
 ) -> (watch::Receiver<Status>, watch::Receiver<Leadership>) {
     let mut metrics = core.metrics();
     let mut configurations = Configurations::default();
     let first = Status::default().after(&metrics.borrow_watched(), &mut configurations);
     peers.set_addresses(&first.peers);
+    contacts.update(&metrics.borrow_watched());
     let leads = watch::Sender::new(first.leadership());
     let sender = watch::Sender::new(first);
     let watched = (sender.subscribe(), leads.subscribe());
-    let (peers, shutdown) = (peers.clone(), tasks.shutdown());
+    let (peers, contacts, shutdown) = (peers.clone(), contacts.clone(), tasks.shutdown());
     tasks.spawn_until_shutdown(async move {
         loop {
             let open = metrics.changed().await.is_ok();
@@ -236,11 +246,7 @@ fn follow_metrics(
                 {
                     set_fault(&fault, fatal.to_string());
                 }
-                // This node is the leader: store when a majority last answered it.
-                if let Some(age) = majority_age(&metrics) {
-                    let mut contact = contact.lock();
-                    *contact = contact.max(Instant::now().checked_sub(age));
-                }
+                contacts.update(&metrics);
                 sender.borrow().after(&metrics, &mut configurations)
             };
             if !Arc::ptr_eq(&next.peers, &sender.borrow().peers) {
@@ -272,16 +278,20 @@ fn set_if_changed<T: PartialEq>(sender: &watch::Sender<T>, next: T) {
 mod tests {
     use super::*;
 
-    /// openraft checks how timeouts and heartbeats relate; if it refuses them, no node starts.
     #[test]
-    fn openraft_accepts_the_default_timeouts_at_every_scale() {
-        for scale in 1..=10 {
+    fn timeouts_that_do_not_fit_together_are_refused() {
+        for (heartbeat, election, is_valid) in [
+            (100, (900, 1400), true),
+            (10_000, (50_000, 75_000), true),
+            (0, (900, 1400), false),
+            (500, (900, 1400), false),
+            (100, (1400, 900), false),
+        ] {
             let mut options = Options::new(1, "test", "unused");
-            options.heartbeat *= scale;
-            options.election = (options.election.0 * scale, options.election.1 * scale);
-            let config = config(&options).unwrap();
-            let silence = config.election_timeout_max * 2;
-            assert_eq!(u128::from(silence), options.election.1.as_millis());
+            options.heartbeat = Duration::from_millis(heartbeat);
+            options.election =
+                (Duration::from_millis(election.0), Duration::from_millis(election.1));
+            assert_eq!(config(&options).is_ok(), is_valid, "{heartbeat} {election:?}");
         }
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use openraft::{Instant as _, LogIdOptionExt, ServerState};
+use openraft::{LogIdOptionExt, ServerState};
 
 use crate::options::{NodeId, Peer};
-use crate::types::{StoredMembership, Types};
+use crate::types::{Metrics, StoredMembership};
 
 /// The status of a node and its view of the cluster. An index is 0 if there is no such entry yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,21 +56,6 @@ pub struct Leadership {
     pub is_leader: bool,
     /// The current term.
     pub term: u64,
-}
-
-type Metrics = openraft::RaftMetrics<Types>;
-
-/// The time since a majority last answered this leader. `None` if this node is not the leader, or
-/// if no majority has answered it yet.
-pub(crate) fn majority_age(metrics: &Metrics) -> Option<Duration> {
-    let sets = metrics.membership_config.membership().get_joint_config();
-    match metrics.state {
-        ServerState::Leader if sets.iter().all(|set| set.iter().eq([&metrics.id])) => {
-            Some(Duration::ZERO)
-        }
-        ServerState::Leader => metrics.last_quorum_acked.as_ref().map(|acked| acked.elapsed()),
-        _ => None,
-    }
 }
 
 /// The configurations from which the members in a [`Status`] were computed: the newest one and the

@@ -51,6 +51,7 @@ pub(crate) type LogId = LogIdOf<Types>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type RaftLogEntry = DefaultEntryOf<Types>;
 pub(crate) type StoredMembership = StoredMembershipOf<Types>;
+pub(crate) type Metrics = openraft::RaftMetrics<Types>;
 pub(crate) type Core = openraft::Raft<Types, crate::machine::Adapter>;
 
 /// Bytes of the application. This crate does not interpret these bytes.

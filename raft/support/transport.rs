@@ -15,12 +15,12 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 /// Encrypts the connections between peers.
 ///
 /// Both methods may exchange messages with the peer. If these messages and the first frames of the
-/// peer protocol take longer than 1.5 seconds, the node drops the future. Dropping the future must
-/// close the connection. An implementation that wants to report its own error needs a shorter
-/// timeout.
+/// peer protocol take too long, the node drops the future. Its limit is 1.5 seconds at first, and grows
+/// to 6 seconds. Dropping the future must close the connection.
 pub trait Encryption: Debug + Send + Sync + 'static {
     /// Opens a connection in the application's own way, for example to a URL. With `None`, the node
-    /// connects to `address` over TCP and calls [`Encryption::connect`].
+    /// connects to `address` over TCP and calls [`Encryption::connect`]. The error kind
+    /// `ConnectionRefused` tells the node that the peer's process has ended.
     fn dial(&self, _address: &str) -> Option<BoxFuture<'static, io::Result<Halves>>> {
         None
     }

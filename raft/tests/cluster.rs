@@ -115,6 +115,59 @@ async fn a_whole_cluster_restarts_with_new_addresses() {
     cluster.stop_all().await;
 }
 
+/// Its host refuses connections, so nobody waits for its silence, however long that would be.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_process_has_ended_is_replaced_at_once() {
+    let patient =
+        |options: &mut portolan_raft::Options| options.election = (TIMEOUT * 10, TIMEOUT * 11);
+    let mut cluster = Cluster::new(3, patient).await;
+    cluster.put("a", "1").await;
+    let old = cluster.leader().await;
+    cluster.stop(old).await;
+    assert_eq!(cluster.put("a", "2").await, "1");
+    cluster.stop_all().await;
+}
+
+/// The only other server is behind, so it can't be elected.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_transfer_has_failed_steps_down() {
+    let mut cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    let leader = cluster.leader().await;
+    let (behind, lost) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.stop(behind).await;
+    cluster.put("a", "2").await;
+    cluster.stop(lost).await;
+    cluster.node(leader).transfer_leadership(Some(lost)).await.unwrap_err();
+    cluster.start(behind).await;
+    assert_eq!(cluster.put("a", "3").await, "2");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_disk_was_set_back_gets_its_entries_again() {
+    let mut cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let (log, image) = (cluster.dir(follower).join("log"), cluster.dir(99));
+    cluster.stop(follower).await;
+    copy(&log, &image);
+    cluster.start(follower).await;
+    cluster.put("b", "2").await;
+    let last = cluster.node(leader).now().last_log;
+    cluster.until(leader, |status| status.matched.get(&follower) >= Some(&last)).await;
+    cluster.stop(follower).await;
+    std::fs::remove_dir_all(&log).unwrap();
+    copy(&image, &log);
+    cluster.start(follower).await;
+    cluster.until(follower, |status| status.applied >= last).await;
+    cluster.stop(follower % 3 + 1).await;
+    assert_eq!(cluster.put("b", "3").await, "2");
+    assert!(!cluster.node(follower).is_refilling());
+    cluster.stop_all().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_minority_refuses_reads_and_writes() {
     let mut cluster = Cluster::new(3, |_| {}).await;

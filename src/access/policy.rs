@@ -132,6 +132,7 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
         | Request::RemoveServer(_)
         | Request::Transfer(_)
         | Request::Health
+        | Request::Conditions
         | Request::Digest
         | Request::Forward(_)
         | Request::Datacenters => Ok(()),

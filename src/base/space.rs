@@ -87,6 +87,12 @@ pub trait Replicated<M>: Send + Sync {
         self.write(operation)
     }
 
+    /// Has the leader promise from memory that these sessions of ZooKeeper last for another timeout, as if they
+    /// were touched now. This is for a touch that waits for slow disks.
+    fn keep_alive(&self, _sessions: Vec<i64>) -> Pending<'_, ()> {
+        Box::pin(std::future::ready(Err(Unavailable::NotApplied("it has no sessions".to_owned()))))
+    }
+
     /// Waits until this replica has every write that any server acknowledged before the call.
     fn barrier(&self) -> Pending<'_, ()>;
 

@@ -60,6 +60,7 @@ impl Request {
             Self::Health => Action::Health,
             Self::Changed(..)
             | Self::Status
+            | Self::Conditions
             | Self::Digest
             | Self::Enrol(_)
             | Self::Post(..)

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use base::codec;
 use base::model::{
-    Answer, Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerHealth, Session,
-    SessionId, Unavailable, Written,
+    Answer, Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerConditions,
+    ServerHealth, Session, SessionId, Unavailable, Written,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -378,6 +378,24 @@ impl Client {
     pub async fn health(&self) -> Result<Vec<ServerHealth>, Unavailable> {
         match self.send(Request::Health).await? {
             Response::Health(servers) => Ok(servers),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Which servers of this datacenter the cluster can count on, as the leader sees it. This needs no token.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if no leader answers in time.
+    pub async fn server_conditions(&self) -> Result<ServerConditions, Unavailable> {
+        let is_known = self.supports(Feature::SlowServers);
+        match self
+            .backend
+            .send(if is_known { Request::Conditions } else { Request::Health })
+            .await?
+        {
+            Response::Conditions(conditions) => Ok(conditions),
+            Response::Health(servers) => Ok(ServerConditions::from_health(&servers)),
             other => Err(other.unexpected()),
         }
     }

@@ -26,7 +26,7 @@ use super::requests::{Request, Response};
 use super::transport::{SendError, ServerClientOptions, Transport};
 
 /// If a server sends nothing for this time while requests are pending, the agent sends a ping. If
-/// the server then sends nothing for the same time, the agent closes the connection. A server also
+/// the server then sends nothing for the same time, the agent gives up the connection. A server also
 /// answers pings while it works on a request, so a request may take longer than this.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The pause before the next attempt when all known servers have failed.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::model::{
-    Consistency, Index, Query, Read, ReadOptions, Server, ServerHealth, Session, SessionId,
-    Unavailable, Written,
+    Consistency, Index, Query, Read, ReadOptions, Server, ServerConditions, ServerHealth, Session,
+    SessionId, Unavailable, Written,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,9 @@ pub enum Request {
     Datacenters,
     /// What a server asks of another one that may hold links. The crate `datacenters` encodes it.
     Holder(Bytes),
+    /// Asks for the conditions of all servers. Needs [`Feature::SlowServers`](base::model::Feature::SlowServers).
+    /// Answer: [`Response::Conditions`].
+    Conditions,
 }
 
 impl Request {
@@ -101,6 +104,7 @@ impl Request {
             | Self::Changed(..)
             | Self::Status
             | Self::Health
+            | Self::Conditions
             | Self::Digest
             | Self::Enrol(_)
             | Self::Post(..)
@@ -153,6 +157,8 @@ pub enum Response {
     Encoded(Bytes),
     /// The result of a prepared query with its failover.
     Executed(Box<Executed>),
+    /// The conditions of all servers.
+    Conditions(ServerConditions),
 }
 
 impl Response {
@@ -249,6 +255,7 @@ mod tests {
             Request::Status.forwarded_to("dc2").unwrap(),
             Request::Datacenters,
             Request::Holder(Bytes::new()),
+            Request::Conditions,
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

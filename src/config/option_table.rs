@@ -330,7 +330,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the TTL of negative answers in the SOA record, in seconds."),
     used("dns_config.use_cache", Switch, "false")
         .reload()
-        .help("Answers from this server's own state, even if allow_stale is off."),
+        .help("Answers from this server's own state, even if allow_stale is off. While another datacenter can't be reached, answers with its last data."),
     used("dns_config.cache_max_age", Duration, "0s")
         .reload()
         .help("Limits how stale answers may be with use_cache. 0s: only max_stale limits them."),

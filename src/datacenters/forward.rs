@@ -111,12 +111,13 @@ impl Inner {
         Deadlines { wait: end, answer: end + wait / WAIT_JITTER_PART + work }
     }
 
-    /// Sends a call once. A read gives up as soon as there is another way. A write waits for its answer for as
-    /// long as the datacenter is not down.
+    /// Sends a call once. A read gives up as soon as there is another way. Otherwise the call waits for as long as its
+    /// connection is open, also while the datacenter counts as down, because the line may only stall.
     pub(crate) async fn send(&self, way: &Way, call: &Call) -> Outcome {
         let given_up = self.until(|table| match table.targets.get(&call.target) {
-            Some(Target::Up(_)) if !call.is_repeatable => false,
-            _ => has_moved(table, &call.target, way),
+            Some(Target::Up(current)) => call.is_repeatable && current != way,
+            Some(Target::Reconnecting | Target::Down) => false,
+            None => true,
         });
         let sent = async {
             if way.holder == self.options.node {

@@ -33,9 +33,8 @@ use super::merge::{ExchangeReply, ExchangeRequest, WantedProfiles};
 use super::suspicion::CHECK_TIMEOUT;
 use super::{exchange, persist};
 
-/// How long a host may take to accept a connection. In this time, [`connect`] makes two attempts,
-/// because the first packet may be lost.
-const REACH_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long a host may take to accept a connection. It may be on another continent, and the first packet may be lost.
+const REACH_TIMEOUT: Duration = Duration::from_millis(600);
 /// How long another agent with this id must be gone before the id counts as free. An agent that is
 /// gone for a shorter time may be restarting.
 const GONE_TIME: Duration = Duration::from_secs(10);

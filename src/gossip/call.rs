@@ -24,8 +24,8 @@ use super::suspicion::{CHECK_TIMEOUT, CheckResult};
 
 /// Time limit for a periodic exchange, from connecting to the last byte.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the first connection attempt may take before a new attempt replaces it. Each further
-/// attempt may take twice as long as the previous one. TCP itself would repeat a lost first packet
+/// How long the first connection attempt may take before a new attempt joins it. Each further
+/// one waits twice as long as the previous one. TCP itself would repeat a lost first packet
 /// only after a second, but a whole TCP check may not take longer than a second.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(150);
 /// Time limit for an exchange with an address that may be unused.
@@ -53,14 +53,15 @@ const DUPLICATE: ErrorKind = ErrorKind::AlreadyExists;
 /// The error of a call if the called member refuses this member.
 pub(super) const REFUSED: ErrorKind = ErrorKind::PermissionDenied;
 
-/// Connects to `address`. An attempt that takes too long is replaced by a new one, until the caller
-/// cancels this function.
+/// Connects to `address`. After an attempt that takes long, a new one begins, until the caller cancels
+/// this function. The earlier attempts go on, because the member may only be far away.
 pub(super) async fn connect(address: &str) -> std::io::Result<TcpStream> {
     let found: Vec<SocketAddr> = tokio::net::lookup_host(address).await?.collect();
+    let mut attempts = futures::stream::FuturesUnordered::new();
     let mut limit = CONNECT_TIMEOUT;
     loop {
-        let connected = tokio::time::timeout(limit, TcpStream::connect(found.as_slice())).await;
-        if let Ok(connected) = connected {
+        attempts.push(TcpStream::connect(found.as_slice()));
+        if let Ok(Some(connected)) = tokio::time::timeout(limit, attempts.next()).await {
             return connected;
         }
         limit *= 2;

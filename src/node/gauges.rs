@@ -43,6 +43,17 @@ fn register_raft(metrics: &Metrics, replica: Replica) {
         });
         metrics.set(Gauge::AutopilotHealthy, healthy);
         metrics.set(Gauge::AutopilotTolerance, tolerance);
+        let caught_up = replica.conditions_if_leader().map(|all| all.voters_caught_up());
+        metrics.set(
+            Gauge::RaftVotersCaughtUp,
+            caught_up.map_or(f64::NAN, |voters| count(length(voters))),
+        );
+        let learners = status.servers.iter().filter(|server| !server.voter).count();
+        metrics.set(Gauge::RaftLearners, count(length(learners)));
+        let timeouts = replica.timeouts();
+        metrics.set(Gauge::RaftSync, timeouts.sync.as_secs_f64());
+        metrics.set(Gauge::RaftRoundTrip, timeouts.round_trip.as_secs_f64());
+        metrics.set(Gauge::RaftRecentElections, count(length(replica.recent_elections())));
     });
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::datacenters::LinkProblem;
+use super::servers::ServerProblem;
 
 /// What is wrong. Each `why` and `text` is what an agent has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub enum Cause {
     OneVoter { name: String },
     /// There are two servers, and both vote.
     TwoVoters,
+    /// The cluster survives less than its servers promise.
+    Server(ServerProblem),
     /// The catalog can't be read.
     ServicesUnreadable { why: String },
     /// The problems of the networks can't be read.
@@ -113,6 +116,7 @@ impl fmt::Display for Cause {
             ),
             Self::Host { name, text } => write!(f, "host {name}: {text}"),
             Self::Link(problem) => problem.fmt(f),
+            Self::Server(problem) => problem.fmt(f),
             Self::EtcdQuota { text, largest } => write!(f, "{text}{}", prefixes(largest)),
             Self::Check { host, service, name, status, output } => {
                 match service.as_str() {

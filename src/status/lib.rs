@@ -13,6 +13,7 @@ mod identity;
 mod openness;
 mod problems;
 mod report;
+mod servers;
 mod zookeeper;
 
 pub use cause::Cause;
@@ -20,3 +21,4 @@ pub use datacenters::{DatacenterState, DatacenterView, LinkProblem};
 pub use identity::{IdentityProblem, OwnIdentity};
 pub use problems::{Problem, Subject, Urgency};
 pub use report::{Report, Source};
+pub use servers::ServerProblem;

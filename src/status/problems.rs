@@ -10,6 +10,7 @@ use super::cause::Cause;
 use super::etcd::etcd_problem;
 use super::openness::is_of_ports;
 use super::report::Report;
+use super::servers::ServerProblem;
 use super::zookeeper::zookeeper_problem;
 
 /// How urgent a problem is. The value is the exit code.
@@ -50,6 +51,9 @@ impl Problem {
             }
             Cause::Check { host: name, .. }
             | Cause::MemberGone { name, .. }
+            | Cause::Server(
+                ServerProblem::NotCounted { name, .. } | ServerProblem::SlowDisk { name, .. },
+            )
             | Cause::Host { name, .. } => Subject::Host(name.clone()),
             _ => Subject::Cluster,
         }
@@ -125,6 +129,7 @@ impl Report {
         problems
             .extend(self.unreadable.clone().map(|why| critical(Cause::ServicesUnreadable { why })));
         problems.extend(self.problems_of_members_and_checks());
+        problems.extend(self.problems_of_servers().into_iter().map(Cause::Server).map(warning));
         problems.extend(self.problems_of_etcd());
         problems.extend(self.problems_of_zookeeper());
         problems.extend(self.problems_of_datacenters());

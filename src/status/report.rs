@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use base::model::ServerConditions;
 use fleet_types::Summary;
 use fleet_types::outcome::LastDeployment;
 use serde::de::DeserializeOwned;
@@ -13,6 +14,7 @@ use super::cause::Cause;
 use super::datacenters::{self, DatacenterView, LinkProblem};
 use super::identity::OwnIdentity;
 use super::openness::Openness;
+use super::servers::{self, ServerProblem};
 
 /// How long the agent may take for its first answer, for which it needs no other agent.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -54,6 +56,8 @@ pub struct Report {
     pub(crate) is_key_refused: bool,
     /// The servers in Raft. They are only read if there is no leader, or if there are two.
     pub(crate) peers: Vec<Peer>,
+    /// The servers as their leader sees them.
+    pub(crate) conditions: Result<ServerConditions, ServerProblem>,
     /// A sentence about each agent that this one has refused.
     pub(crate) refused: Vec<String>,
     /// The agent's certificates that expire soon, or can't be read.
@@ -113,8 +117,8 @@ impl Report {
         // A server that has left still has the leader of its last log, who no longer serves it.
         let is_outside = matches!(members.as_slice(), [own] if !own.is_at(&leader));
         let leader = if is_outside { String::new() } else { leader };
-        let servers = members.iter().filter(|member| member.is_server() && member.is_alive());
-        let peers: Peers = if leader.is_empty() || servers.count() == 2 {
+        let alive = members.iter().filter(|member| member.is_server() && member.is_alive());
+        let peers: Peers = if leader.is_empty() || alive.count() == 2 {
             api.json("operator/raft/configuration", stale).await.unwrap_or_default()
         } else {
             Peers::default()
@@ -133,6 +137,7 @@ impl Report {
                 (Some(Vec::new()), Summary::default())
             };
         Ok(Self {
+            conditions: servers::read(api, !leader.is_empty()).await,
             openness: Openness::of(&agent),
             of_networks,
             of_projects,

@@ -185,6 +185,7 @@ pub(super) fn requests(lease: SessionId) -> Vec<(Rank, Request)> {
         (Removed, Request::Enrol(Box::default())),
         (Guest, Request::Status),
         (Guest, Request::Health),
+        (Guest, Request::Conditions),
         (Guest, Request::Digest),
         (Guest, Request::RemoveServer(Uuid::nil().to_string())),
         (Guest, Request::Transfer(Some(Uuid::nil().to_string()))),

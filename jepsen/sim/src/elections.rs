@@ -19,12 +19,12 @@ const RECOVERY: Duration = Duration::from_secs(2);
 const STABLE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// With fewer servers, isolating one leaves no majority.
-const SERVERS_MIN: usize = 3;
+pub(crate) const SERVERS_MIN: usize = 3;
 
 /// A leader and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Leadership {
-    leader: u64,
+pub(crate) struct Leadership {
+    pub(crate) leader: u64,
     term: u64,
 }
 
@@ -65,6 +65,14 @@ pub(crate) async fn replace_leader(world: &World, shared: &SharedState) -> bool 
 
 /// Isolates one server from all others for a while.
 async fn isolate(world: &World, shared: &SharedState, isolated: u64) {
+    cut_off(world, shared, isolated);
+    tokio::time::sleep(ISOLATION).await;
+    world.net.set_cuts(BTreeSet::new());
+    tokio::time::sleep(RECOVERY).await;
+}
+
+/// Cuts the links between one server and all others.
+pub(crate) fn cut_off(world: &World, shared: &SharedState, isolated: u64) {
     let others = shared
         .running_servers()
         .into_iter()
@@ -73,13 +81,10 @@ async fn isolate(world: &World, shared: &SharedState, isolated: u64) {
     let cuts: BTreeSet<(u64, u64)> =
         others.flat_map(|other| [(isolated, other), (other, isolated)]).collect();
     world.net.set_cuts(cuts);
-    tokio::time::sleep(ISOLATION).await;
-    world.net.set_cuts(BTreeSet::new());
-    tokio::time::sleep(RECOVERY).await;
 }
 
 /// Waits until all servers are voters and agree on a leader.
-async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, String> {
+pub(crate) async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, String> {
     let deadline = base::time::now() + STABLE_TIMEOUT;
     loop {
         let all = statuses(shared);
@@ -99,7 +104,7 @@ async fn wait_for_stable_leader(shared: &SharedState) -> Result<Leadership, Stri
 }
 
 /// Returns the leader and term that all servers report, or `None` if they disagree.
-fn leadership(shared: &SharedState) -> Option<Leadership> {
+pub(crate) fn leadership(shared: &SharedState) -> Option<Leadership> {
     let all = statuses(shared);
     let (leader, leader_status) = all.iter().find(|(_, status)| status.is_leader)?;
     let agrees = |status: &ClusterStatus| {

@@ -21,6 +21,7 @@ mod planted;
 mod run;
 mod server;
 mod shared;
+mod slow;
 mod zookeeper;
 
 use std::path::{Path, PathBuf};

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::etcd::is_etcd_seed;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, Plan, SlowMachines};
 use crate::server::{Crash, Server};
 use crate::shared::SharedState;
 use crate::zookeeper::is_zookeeper_seed;
@@ -53,7 +53,8 @@ impl Nemesis {
             let mut server = Server::new(number, expect, root.join(format!("n{number}")));
             server.has_version = crate::fleet::is_scheduler_seed(plan.seed)
                 || is_etcd_seed(plan.seed)
-                || is_zookeeper_seed(plan.seed);
+                || is_zookeeper_seed(plan.seed)
+                || plan.slow.is_some();
             (number, server)
         };
         Self {
@@ -70,6 +71,9 @@ impl Nemesis {
 
     /// Starts the servers that bootstrap the cluster, and schedules the joins of the others.
     pub(crate) async fn bootstrap(&mut self) -> Result<(), String> {
+        if self.plan.slow.is_some() {
+            self.slow_down();
+        }
         for number in 1..=self.plan.servers {
             self.reset_disk(number);
             self.start(number).await?;
@@ -86,8 +90,7 @@ impl Nemesis {
 
     /// Injects faults for the planned duration.
     pub(crate) async fn inject_faults(&mut self) -> Result<(), String> {
-        let (latency, stalls) = (self.plan.latency, self.plan.stalls);
-        self.world.net.set_speed(LinkSpeed { latency, jitter: latency * 2, stalls });
+        self.world.net.set_speed(self.link_speed());
         let deadline = base::time::now() + self.plan.fault_duration;
         let mut next = self.random_time_within(self.plan.pause);
         while base::time::now() < deadline {
@@ -103,6 +106,51 @@ impl Nemesis {
         Ok(())
     }
 
+    fn link_speed(&self) -> LinkSpeed {
+        let Plan { latency, stalls, slow, .. } = self.plan;
+        match slow {
+            Some(SlowMachines { round_trip, rate, .. }) => LinkSpeed {
+                latency: round_trip / 2,
+                jitter: round_trip / 20,
+                stalls: 0,
+                rate: Some(rate),
+            },
+            None => LinkSpeed { latency, jitter: latency * 2, stalls, rate: None },
+        }
+    }
+
+    /// Gives the network and all disks the speed of the plan.
+    pub(crate) fn slow_down(&self) {
+        self.world.net.set_speed(self.link_speed());
+        self.servers.keys().for_each(|number| self.reset_disk(*number));
+    }
+
+    /// Makes the network and all disks fast.
+    pub(crate) fn speed_up(&self) {
+        let latency = Duration::from_micros(200);
+        self.world.net.set_speed(LinkSpeed { latency, jitter: latency, stalls: 0, rate: None });
+        self.servers.keys().for_each(|number| self.set_disk(*number, DiskFaults::default()));
+    }
+
+    /// Makes a disk hang until it gets another speed.
+    pub(crate) fn stall_disk(&self, number: u64) {
+        self.set_disk(number, DiskFaults { hangs: true, ..DiskFaults::default() });
+    }
+
+    /// Kills a server's process.
+    pub(crate) async fn kill(&mut self, number: u64) {
+        self.stop(number, Crash::Kill, 1000).await;
+    }
+
+    /// Sets the disk of a stopped server back to the day on which it was empty. The server keeps its number, and
+    /// founds no cluster of its own.
+    pub(crate) fn set_back(&mut self, number: u64) {
+        let server = self.servers.get_mut(&number).expect("it is in the plan");
+        server.expect = 0;
+        // The simulated disk and database know their data by its path.
+        server.dir.set_extension("set-back");
+    }
+
     /// Waits until every operator request has completed. A request that hasn't taken effect by then
     /// never will, because a server that abandons a connection withdraws what it sent.
     pub(crate) async fn wait_for_operators(&mut self) -> Result<(), String> {
@@ -116,15 +164,8 @@ impl Nemesis {
     pub(crate) async fn heal_all(&mut self) -> Result<(), String> {
         self.repairs.clear();
         self.world.net.set_cuts(BTreeSet::new());
-        self.world.net.set_speed(LinkSpeed {
-            latency: Duration::from_micros(200),
-            jitter: Duration::from_micros(200),
-            stalls: 0,
-        });
+        self.speed_up();
         let numbers: Vec<u64> = self.servers.keys().copied().collect();
-        for number in &numbers {
-            self.set_disk(*number, DiskFaults::default());
-        }
         self.restart_faulty_servers().await?;
         for number in numbers {
             if !self.servers[&number].is_running() {
@@ -180,6 +221,16 @@ impl Nemesis {
                 self.set_disk(target, faults);
                 let at = self.random_time_within(Duration::from_secs(3));
                 self.repairs.push((at, Repair::Disk(target)));
+            }
+            Fault::Stall => {
+                let is_everywhere = self.rng.random_range(0..2) == 0;
+                let at = self.random_time_within(Duration::from_secs(15));
+                for number in
+                    self.servers.keys().filter(|number| is_everywhere || **number == target)
+                {
+                    self.stall_disk(*number);
+                    self.repairs.push((at, Repair::Disk(*number)));
+                }
             }
             Fault::Transfer | Fault::Remove => self.spawn_operator_request(fault, target),
             Fault::IsolateLeaderAndRestart => self.isolate_leader_and_restart().await?,
@@ -304,7 +355,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn start(&mut self, number: u64) -> Result<(), String> {
+    pub(crate) async fn start(&mut self, number: u64) -> Result<(), String> {
         tracing::info!(number, "starting a server");
         let Some(server) = self.servers.get_mut(&number) else { return Ok(()) };
         // The server sees the current membership immediately. The others learn about it below.
@@ -328,6 +379,8 @@ impl Nemesis {
     async fn stop(&mut self, number: u64, crash: Crash, kept: usize) {
         tracing::info!(number, ?crash, "crashing a server");
         self.shared.set_running(number, None);
+        // The writer of the log has to end, and can't while its disk hangs.
+        self.reset_disk(number);
         if let Some(server) = self.servers.get_mut(&number) {
             server.crash(self.world, crash, kept).await;
         }
@@ -343,7 +396,7 @@ impl Nemesis {
     }
 
     fn reset_disk(&self, number: u64) {
-        let slowness = self.plan.slow_disk;
+        let slowness = self.plan.slow.map_or(self.plan.slow_disk, |slow| slow.sync);
         self.set_disk(number, DiskFaults { slowness, ..DiskFaults::default() });
     }
 

@@ -37,6 +37,18 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) session_ttl: Duration,
+    /// If this is set, it takes the place of `slow_disk`, `latency` and `stalls`.
+    pub(crate) slow: Option<SlowMachines>,
+}
+
+/// Disks and links that are slow from the first moment on.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct SlowMachines {
+    pub(crate) round_trip: Duration,
+    /// The maximum time of a sync.
+    pub(crate) sync: Duration,
+    /// The bytes a second from one server to another.
+    pub(crate) rate: u32,
 }
 
 /// A kind of fault.
@@ -64,6 +76,8 @@ pub(crate) enum Fault {
     /// they have persisted them.
     #[serde(rename = "usurp")]
     IsolateLeaderAndRestart,
+    /// One disk hangs for a while, or all do.
+    Stall,
 }
 
 /// The kind of operations that clients perform.
@@ -119,10 +133,19 @@ impl Plan {
             workloads,
             session_ttl: Duration::from_secs(rng.random_range(2..=10)),
             segment_bytes: 0,
+            slow: None,
         };
         // These are drawn last, because an earlier draw would change all later values of a seed.
         plan.faults.extend(random_subset(rng, &[Fault::IsolateLeaderAndRestart]));
         plan.segment_bytes = [4, 16, 64, 256][rng.random_range(0..4)] * 1024;
+        plan.faults.extend(random_subset(rng, &[Fault::Stall]));
+        plan.slow = crate::slow::is_slow_seed(seed).then(|| SlowMachines {
+            round_trip: [millis(rng, 400), Duration::from_millis(400), millis(rng, 20)]
+                [rng.random_range(0..3)],
+            sync: [millis(rng, 1000), Duration::from_secs(1), millis(rng, 20)]
+                [rng.random_range(0..3)],
+            rate: [2, 5, 10, 100][rng.random_range(0..4)] * 125_000,
+        });
         plan
     }
 }

@@ -13,7 +13,7 @@ use crate::clients::Client;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::shared::SharedState;
-use crate::{check, elections, etcd, fleet, zookeeper};
+use crate::{check, elections, etcd, fleet, slow, zookeeper};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -166,6 +166,9 @@ async fn run_scenario(
     elections::check(world, shared).await?;
     if zookeeper::is_zookeeper_seed(plan.seed) {
         zookeeper::final_checks(world, shared).await?;
+    }
+    if let Some(machines) = plan.slow {
+        Box::pin(slow::check(world, machines, shared, nemesis)).await?;
     }
     match world.witness.broken().first() {
         Some(first) => Err(first.clone()),

@@ -28,7 +28,7 @@ pub(crate) enum Crash {
 pub(crate) struct Server {
     pub(crate) number: u64,
     pub(crate) dir: PathBuf,
-    expect: u32,
+    pub(crate) expect: u32,
     /// Whether it announces its version. Without that, the cluster has no leases.
     pub(crate) has_version: bool,
     members: watch::Sender<MemberList>,

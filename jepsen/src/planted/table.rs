@@ -194,7 +194,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         number: "B25",
         description: "pre-vote is disabled",
-        files: "raft/src/start.rs",
+        files: "raft/src/liveness/campaign.rs",
         symptom: "a partitioned server deposes the leader when it reconnects",
         expected: &[Layer::Simulation, Layer::Processes],
     },
@@ -294,6 +294,20 @@ pub const BUGS: &[Bug] = &[
         description: "a reply of ZooKeeper overtakes the events with its own zxid",
         files: "src/zookeeper/api/mailbox.rs",
         symptom: "an answer shows a change before its event",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B40",
+        description: "a follower whose disk was set back votes for a candidate without the lost entries",
+        files: "raft/src/liveness/voter.rs",
+        symptom: "acknowledged write lost",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B41",
+        description: "a new leader ignores the renewals that the last one may have confirmed from memory",
+        files: "src/server/replica/leader.rs",
+        symptom: "a lease ends while its holder counts on it, so a singleton runs twice",
         expected: &[Layer::Simulation],
     },
 ];

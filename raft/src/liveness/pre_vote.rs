@@ -1,66 +1,64 @@
 //! Grants pre-votes to one candidate at a time.
 //!
-//! Before a follower starts an election, it asks the others whether they would vote for it.
-//! openraft alone would grant a pre-vote to every candidate for which the node could vote. So if
-//! the timeouts of two followers end at the same time, both can get a majority of pre-votes and
-//! start an election in the same term. The votes may then be split: nobody wins, and a second
-//! election is needed. With this module, a node grants its pre-vote to only one candidate, so at
-//! most one candidate gets a majority and starts an election. If no candidate gets a majority of
-//! pre-votes, each tries again in the same term after a random time.
-//!
-//! This module can work outside of openraft, because it needs only a clock and the messages. This
-//! module can be removed when openraft itself grants only one pre-vote at a time.
+//! If the timeouts of two followers end at the same time, both could get a majority of pre-votes and
+//! start an election in the same term. The votes may then be split, and a second election is needed.
+//! So a node grants its pre-vote to only one candidate for a while, and at most one gets a majority.
+//! Of two candidates that ask each other, the one with the shorter log or the higher number gives way.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::options::NodeId;
+use crate::wal::LogPosition;
 
-/// The last pre-vote that a node granted. The pre-vote is stored only in memory, because its loss
-/// can at worst cause another election.
-pub(crate) struct PreVote {
-    granted: Mutex<Option<Grant>>,
-    lasts: Duration,
+/// A node that wants to lead in `term`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Candidate {
+    pub(super) node: NodeId,
+    pub(super) term: u64,
+    /// The end of its log.
+    pub(super) last: Option<LogPosition>,
 }
 
-/// A pre-vote that was granted to the node `to`.
-#[derive(Clone, Copy)]
-struct Grant {
-    to: NodeId,
-    term: u64,
-    at: Instant,
+impl Candidate {
+    fn is_better_than(self, other: Candidate) -> bool {
+        (self.last, Reverse(self.node)) > (other.last, Reverse(other.node))
+    }
+}
+
+/// The last pre-vote that a node granted. It is stored only in memory, because its loss can at worst
+/// cause another election.
+pub(super) struct PreVote {
+    own: NodeId,
+    /// The candidate, and the time until which it excludes others.
+    granted: Mutex<Option<(Candidate, Instant)>>,
 }
 
 impl PreVote {
-    /// `lasts` is how long a grant excludes other candidates. This time should be enough for an
-    /// election, but not longer than the minimum pause before a refused candidate tries again.
-    pub(crate) fn new(lasts: Duration) -> PreVote {
-        PreVote { granted: Mutex::new(None), lasts }
+    pub(super) fn new(own: NodeId) -> PreVote {
+        PreVote { own, granted: Mutex::new(None) }
     }
 
-    /// Grants the pre-vote for `term` to `to`, unless another candidate has the pre-vote for this
-    /// term or a later one. Returns whether the pre-vote was granted.
-    pub(super) fn grant(&self, to: NodeId, term: u64) -> bool {
-        self.grant_at(Instant::now(), to, term)
-    }
-
-    fn grant_at(&self, now: Instant, to: NodeId, term: u64) -> bool {
+    /// Grants the pre-vote, unless another candidate has it for this term or a later one. Returns
+    /// whether it was granted.
+    pub(super) fn grant(&self, to: Candidate, now: Instant, lasts: Duration) -> bool {
         let mut granted = self.granted.lock();
-        let taken = granted.is_some_and(|granted| {
-            granted.to != to && granted.term >= term && now < granted.at + self.lasts
+        let is_taken = granted.is_some_and(|(holder, until)| {
+            let gives_way = holder.node == self.own && to.is_better_than(holder);
+            holder.node != to.node && holder.term >= to.term && now < until && !gives_way
         });
-        if !taken {
-            *granted = Some(Grant { to, term, at: now });
+        if !is_taken {
+            *granted = Some((to, now + lasts));
         }
-        !taken
+        !is_taken
     }
 
-    /// Withdraws the pre-vote if `to` has it.
-    pub(super) fn withdraw(&self, to: NodeId) {
-        let mut granted = self.granted.lock();
-        *granted = granted.take().filter(|granted| granted.to != to);
+    /// Withdraws the pre-vote if `node` has it.
+    pub(super) fn withdraw(&self, node: NodeId) {
+        self.granted.lock().take_if(|(holder, _)| holder.node == node);
     }
 }
 
@@ -68,21 +66,41 @@ impl PreVote {
 mod tests {
     use super::*;
 
+    const LASTS: Duration = Duration::from_millis(200);
+
+    fn candidate(node: NodeId, term: u64, index: u64) -> Candidate {
+        Candidate { node, term, last: Some(LogPosition { term: 1, index }) }
+    }
+
     #[test]
     fn one_candidate_at_a_time_has_the_pre_vote() {
-        let lasts = Duration::from_millis(200);
-        let pre_vote = PreVote::new(lasts);
+        let pre_vote = PreVote::new(9);
         let now = Instant::now();
-        assert!(pre_vote.grant_at(now, 1, 5));
-        assert!(!pre_vote.grant_at(now, 2, 5), "1 has it");
-        assert!(pre_vote.grant_at(now, 1, 5), "1 keeps it");
-        assert!(!pre_vote.grant_at(now, 2, 4), "also not for an earlier term");
-        assert!(pre_vote.grant_at(now, 2, 6), "the grant does not count for a later term");
-        assert!(!pre_vote.grant_at(now + lasts / 2, 1, 6));
-        assert!(pre_vote.grant_at(now + lasts, 1, 6), "the grant has expired");
+        let grant = |at, node, term| pre_vote.grant(candidate(node, term, 7), at, LASTS);
+        assert!(grant(now, 1, 5));
+        assert!(!grant(now, 2, 5), "1 has it");
+        assert!(grant(now, 1, 5), "1 keeps it");
+        assert!(!grant(now, 2, 4), "also not for an earlier term");
+        assert!(grant(now, 2, 6), "the grant does not count for a later term");
+        assert!(!grant(now + LASTS / 2, 1, 6));
+        assert!(grant(now + LASTS, 1, 6), "the grant has expired");
         pre_vote.withdraw(2);
-        assert!(!pre_vote.grant_at(now + lasts, 2, 6), "2 did not have it");
+        assert!(!grant(now + LASTS, 2, 6), "2 did not have it");
         pre_vote.withdraw(1);
-        assert!(pre_vote.grant_at(now + lasts, 2, 6));
+        assert!(grant(now + LASTS, 2, 6));
+    }
+
+    #[test]
+    fn of_two_candidates_that_ask_each_other_one_gives_way() {
+        let own = candidate(2, 5, 7);
+        for (other, gives_way) in
+            [(candidate(1, 5, 7), true), (candidate(3, 5, 7), false), (candidate(3, 5, 8), true)]
+        {
+            let pre_vote = PreVote::new(2);
+            let now = Instant::now();
+            assert!(pre_vote.grant(own, now, LASTS));
+            assert_eq!(pre_vote.grant(other, now, LASTS), gives_way, "{other:?}");
+            assert_eq!(pre_vote.grant(own, now, LASTS), !gives_way, "{other:?}");
+        }
     }
 }

@@ -12,7 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::connection::{Connection, send};
+use super::connection::{Connection, Receipts, send};
 use super::frame::{self, Frame, Kind, malformed};
 use crate::handle::Inbound;
 use crate::limits::{AGENT_PENDING, AGENTS_MAX, ANSWER_BYTES_MAX, ANSWER_PART, ANSWERS_KIB};
@@ -57,6 +57,7 @@ impl Agents {
             handles: BTreeMap::new(),
             long: VecDeque::new(),
         };
+        let mut receipts = Receipts::new();
         loop {
             requests.send_parts(&mut connection);
             let room = connection.has_room();
@@ -71,7 +72,10 @@ impl Agents {
                     requests.answered(&mut connection, seq, answer);
                 }
                 sent = send(writer, out), if unsent => sent?,
-                frame = reader.next(), if room => requests.take(&mut connection, frame?)?,
+                frame = reader.step(), if room => match frame? {
+                    Some(frame) => requests.take(&mut connection, frame)?,
+                    None => receipts.put(&mut connection.out),
+                },
             }
         }
     }
@@ -175,6 +179,7 @@ mod tests {
     use support::tasks::Tasks;
     use tokio::net::{TcpListener, TcpStream};
 
+    use super::super::connection::ConnectLimit;
     use super::super::listener::Incoming;
     use super::super::messages::{Hello, PROTOCOL, Purpose};
     use super::*;
@@ -201,10 +206,21 @@ mod tests {
         };
         let cluster = "test".to_owned();
         let hello = Hello { protocol: PROTOCOL, cluster, from: 9, to: 1, purpose: Purpose::Agent };
-        let (there, here) =
-            futures::future::join(accept, Connection::connect(None, &address, &hello)).await;
+        let limit = ConnectLimit::default();
+        let connect = Connection::connect(None, &address, &hello, &limit);
+        let (there, here) = futures::future::join(accept, connect).await;
         let served = async move { Agents::default().serve(there.0, 9, Arc::new(NoAnswer)).await };
         (here.unwrap(), served)
+    }
+
+    /// The next frame that is not a receipt.
+    async fn next_answer(connection: &mut Connection) -> Frame {
+        loop {
+            let frame = connection.reader.next().await.unwrap();
+            if frame.seq != 0 {
+                return frame;
+            }
+        }
     }
 
     #[tokio::test]
@@ -228,13 +244,13 @@ mod tests {
             frame::put(&mut connection.out, Kind::Call, seq, &[]);
         }
         connection.flush().await.unwrap();
-        let refused = connection.reader.next().await.unwrap();
+        let refused = next_answer(&mut connection).await;
         assert_eq!((refused.kind, refused.seq), (Kind::Busy, calls));
         frame::put(&mut connection.out, Kind::Cancel, 1, &[]);
         frame::put(&mut connection.out, Kind::Call, calls + 1, &[]);
         frame::put(&mut connection.out, Kind::Ping, calls + 2, &[]);
         connection.flush().await.unwrap();
-        let ponged = connection.reader.next().await.unwrap();
+        let ponged = next_answer(&mut connection).await;
         assert_eq!(
             (ponged.kind, ponged.seq),
             (Kind::Answer, calls + 2),

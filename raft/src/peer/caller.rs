@@ -13,7 +13,7 @@ use support::transport::{Encryption, Halves};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::connection::Connection;
+use super::connection::{ConnectLimit, Connection};
 use super::control::{self, ControlOptions, Request};
 use super::frame::Kind;
 use super::messages::{Hello, PROTOCOL, Purpose};
@@ -29,7 +29,7 @@ pub struct CallerOptions {
     /// Name of the cluster. Nodes of another cluster refuse the connection.
     pub cluster: String,
     /// If a node sends nothing for this time while requests are pending, the caller sends a ping.
-    /// If the node does not answer the ping within the same time, the caller closes the connection.
+    /// If the node does not answer the ping within the same time, the caller gives up the connection.
     pub patience: Duration,
     /// The encryption of the connections; `None` is plain TCP.
     pub wire: Option<Arc<dyn Encryption>>,
@@ -57,6 +57,15 @@ struct Server {
     last_contact: Arc<Mutex<Option<Instant>>>,
     /// When the last request for this node was queued.
     asked: Instant,
+}
+
+impl Inner {
+    /// Whether any node but `silent` has sent something since this time.
+    fn has_other_answered(&self, silent: NodeId, since: Instant) -> bool {
+        let servers = self.servers.lock();
+        let mut others = servers.iter().filter(|(node, _)| **node != silent);
+        others.any(|(_, server)| *server.last_contact.lock() >= Some(since))
+    }
 }
 
 impl fmt::Debug for Caller {
@@ -93,6 +102,24 @@ impl Caller {
         control::ask(&self.server(to, address), (queued, answer), address, limit).await
     }
 
+    /// Like [`Caller::call`], for a request that is not safe to repeat. If the connection falls silent, this
+    /// waits for up to 20 seconds more, unless another node answers this caller meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Caller::call`].
+    pub async fn call_patiently(
+        &self,
+        to: NodeId,
+        address: &str,
+        request: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, CallError> {
+        let (queued, answer, _cancel) = Request::cancellable(Kind::Call, request);
+        control::ask(&self.server(to, address), (queued.patient(true), answer), address, limit)
+            .await
+    }
+
     /// Opens a connection for bytes of the application to any node at `address`. The node passes it to
     /// [`crate::Inbound::admit_stream`].
     ///
@@ -103,7 +130,8 @@ impl Caller {
         let CallerOptions { node, cluster, wire, .. } = self.inner.options.clone();
         let hello =
             Hello { protocol: PROTOCOL, cluster, from: node, to: 0, purpose: Purpose::Stream };
-        Ok(Connection::connect(wire.as_deref(), address, &hello).await?.into_halves())
+        let limit = ConnectLimit::longest();
+        Ok(Connection::connect(wire.as_deref(), address, &hello, &limit).await?.into_halves())
     }
 
     /// When the node `from` last sent anything; `None` if there was no connection to that node yet.
@@ -161,16 +189,23 @@ impl Caller {
         requests: mpsc::Receiver<Request>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let CallerOptions { node, cluster, patience, wire } = self.inner.options.clone();
+        let inner = Arc::downgrade(&self.inner);
         let options = ControlOptions {
             patience,
             pending: AGENT_PENDING,
             idle: Some(AGENT_IDLE),
             last_contact,
+            is_replaced: Arc::new(move |since| {
+                inner.upgrade().is_none_or(|inner| inner.has_other_answered(to, since))
+            }),
+            tasks: self.inner.tasks.clone(),
         };
+        let limit = ConnectLimit::default();
         let hello = Hello { protocol: PROTOCOL, cluster, from: node, to, purpose: Purpose::Agent };
         let connect = move || {
             let (address, hello, wire) = (address.clone(), hello.clone(), wire.clone());
-            async move { Connection::connect(wire.as_deref(), &address, &hello).await }
+            let limit = limit.clone();
+            async move { Connection::connect(wire.as_deref(), &address, &hello, &limit).await }
         };
         control::run(connect, options, requests)
     }

@@ -1,51 +1,32 @@
-//! Sends requests to peers: keeps their addresses and connections, and implements the network
-//! interface through which openraft reaches them.
+//! Sends requests to peers, and keeps their addresses and connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use openraft::OptionalSend;
-use openraft::base::{BoxFuture, BoxStream};
-use openraft::errors::{
-    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use support::tasks::Tasks;
 use support::transport::Encryption;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::connection::Connection;
+use super::connection::{ConnectLimit, Connection};
 use super::control::{self, ControlOptions, Request};
 use super::frame::Kind;
-use super::messages::{
-    self, AppendResponseBody, Hello, PROTOCOL, Purpose, TransferResponseBody, VoteResponseBody,
-};
-use super::pre_vote::PreVote;
-use super::replication::Session;
-use super::{frame, snapshot};
+use super::messages::{self, Heartbeat, Hello, PROTOCOL, Pong, Purpose};
 use crate::codec;
 use crate::error::CallError;
-use crate::limits::{CONTROL_PENDING, CONTROL_QUEUE, SNAPSHOT_CATCH_UP};
-use crate::options::{NodeId, Peer};
-use crate::snapshot::SnapshotFolder;
-use crate::types::{self, LeaderId, Types, Vote};
+use crate::limits::{
+    CONNECT_WAIT_MAX, CONTROL_PATIENCE_MAX, CONTROL_PENDING, CONTROL_QUEUE, PING_WAIT_MAX,
+};
+use crate::liveness::Contacts;
+use crate::options::{NodeId, Options, Peer};
+use crate::types::Types;
 use crate::wal::{LogPosition, VoteRecord};
-
-/// Pauses between attempts to reach an unreachable peer; the last pause is repeated.
-const BACKOFF_MS: [u64; 4] = [50, 100, 200, 400];
-
-type Rpc<T> = Result<T, RPCError<Types>>;
-type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Arc<SnapshotFolder>>;
 
 /// How this node identifies itself to its peers, and the options of its connections.
 pub(crate) struct Identity {
@@ -53,12 +34,22 @@ pub(crate) struct Identity {
     pub(crate) cluster: String,
     /// The encryption of the connections.
     pub(crate) wire: Option<Arc<dyn Encryption>>,
-    /// Maximum number of replication requests in flight to one peer.
+    /// See [`Options::window`].
     pub(crate) window: usize,
-    /// A connection is closed if the peer does not answer for this long.
+    /// See [`ControlOptions::patience`].
     pub(crate) patience: Duration,
-    /// The candidate to which this node granted its last pre-vote. The candidate may be this node.
-    pub(crate) pre_vote: Arc<PreVote>,
+}
+
+impl Identity {
+    pub(crate) fn of(options: &Options) -> Identity {
+        Identity {
+            node: options.node,
+            cluster: options.cluster.clone(),
+            wire: options.wire.clone(),
+            window: options.window,
+            patience: options.election.0.min(CONTROL_PATIENCE_MAX),
+        }
+    }
 }
 
 /// The addresses of the peers, and the control connections to them. Cheap to clone.
@@ -69,11 +60,14 @@ pub(crate) struct Peers {
 
 struct Inner {
     identity: Identity,
+    contacts: Contacts,
     tasks: Tasks,
     state: Mutex<State>,
     /// The leader sends every commit index up to this one to the followers at once, instead of with
     /// the next entries.
     urgent: watch::Sender<u64>,
+    /// The highest commit index that this node has sent to another one.
+    announced: AtomicU64,
 }
 
 #[derive(Default)]
@@ -84,18 +78,27 @@ struct State {
     redirects: BTreeMap<NodeId, String>,
     /// The queues of the control connections.
     controls: BTreeMap<NodeId, mpsc::Sender<Request>>,
-    /// How many snapshots are being sent to peers, and when the last transfer ended.
+    connect_limits: BTreeMap<NodeId, ConnectLimit>,
+    /// The replication connections that were opened ahead of an election, and when that began.
+    prepared: BTreeMap<NodeId, (Instant, oneshot::Receiver<Connection>)>,
+    /// For each node that has voted for this one: the term, and the index up to which its log is the
+    /// same as this node's.
+    shared_logs: BTreeMap<NodeId, (u64, u64)>,
+    /// The nodes that have answered a heartbeat as a plain ping.
+    of_earlier_releases: BTreeSet<NodeId>,
+    /// How many snapshots are being sent to peers.
     sending: usize,
-    sent_at: Option<Instant>,
+    /// When the last transfer of a snapshot to each peer ended.
+    sent: BTreeMap<NodeId, Instant>,
 }
 
 /// While this value exists, a snapshot counts as being sent.
-struct SendingSnapshot(Peers);
+pub(super) struct SendingSnapshot(Peers, NodeId);
 
 impl SendingSnapshot {
-    fn begin(peers: &Peers) -> SendingSnapshot {
+    pub(super) fn begin(peers: &Peers, to: NodeId) -> SendingSnapshot {
         peers.inner.state.lock().sending += 1;
-        SendingSnapshot(peers.clone())
+        SendingSnapshot(peers.clone(), to)
     }
 }
 
@@ -103,30 +106,37 @@ impl Drop for SendingSnapshot {
     fn drop(&mut self) {
         let mut state = self.0.inner.state.lock();
         state.sending -= 1;
-        state.sent_at = Some(Instant::now());
+        state.sent.insert(self.1, Instant::now());
     }
 }
 
 impl Peers {
-    pub(crate) fn new(identity: Identity, tasks: Tasks) -> Peers {
-        let state = Mutex::new(State::default());
-        Peers { inner: Arc::new(Inner { identity, tasks, state, urgent: watch::Sender::new(0) }) }
+    pub(crate) fn new(identity: Identity, contacts: Contacts, tasks: Tasks) -> Peers {
+        let inner = Inner {
+            identity,
+            contacts,
+            tasks,
+            state: Mutex::default(),
+            urgent: watch::Sender::new(0),
+            announced: AtomicU64::new(0),
+        };
+        Peers { inner: Arc::new(inner) }
     }
 
-    /// Whether a peer is receiving a snapshot, or received one so recently that the peer still
-    /// needs the log entries after the snapshot.
-    pub(crate) fn need_log(&self) -> bool {
-        let state = self.inner.state.lock();
-        state.sending > 0 || state.sent_at.is_some_and(|at| at.elapsed() < SNAPSHOT_CATCH_UP)
+    /// Whether a peer is receiving a snapshot, or still needs the log entries after one.
+    /// `is_catching_up` gets a peer and the end of its transfer.
+    pub(crate) fn need_log(&self, is_catching_up: impl Fn(NodeId, Instant) -> bool) -> bool {
+        let mut state = self.inner.state.lock();
+        state.sent.retain(|node, ended| is_catching_up(*node, *ended));
+        state.sending > 0 || !state.sent.is_empty()
+    }
+
+    pub(super) fn contacts(&self) -> &Contacts {
+        &self.inner.contacts
     }
 
     pub(super) fn identity(&self) -> &Identity {
         &self.inner.identity
-    }
-
-    /// The candidate to which this node granted its last pre-vote.
-    pub(crate) fn pre_vote(&self) -> Arc<PreVote> {
-        Arc::clone(&self.identity().pre_vote)
     }
 
     /// Makes this leader send every commit index up to `index` to the followers at once, instead of
@@ -137,6 +147,32 @@ impl Peers {
             *urgent = index.max(*urgent);
             later
         });
+    }
+
+    /// Receives the commit indexes of [`Peers::send_commit_now`].
+    pub(super) fn urgent_commits(&self) -> watch::Receiver<u64> {
+        self.inner.urgent.subscribe()
+    }
+
+    /// Records a commit index before it is sent to a follower.
+    pub(super) fn announce_commit(&self, index: u64) {
+        self.inner.announced.fetch_max(index, Ordering::SeqCst);
+    }
+
+    /// The highest commit index that this node has sent to a follower.
+    pub(crate) fn announced_commit(&self) -> u64 {
+        self.inner.announced.load(Ordering::SeqCst)
+    }
+
+    /// Records that `node` has voted for this node in `term`, and has the same log up to `index`.
+    pub(super) fn set_shared_log(&self, node: NodeId, term: u64, index: u64) {
+        self.inner.state.lock().shared_logs.insert(node, (term, index));
+    }
+
+    /// Whether `node` had this node's log up to `index` when it voted in `term`.
+    pub(super) fn shares_log(&self, node: NodeId, term: u64, index: u64) -> bool {
+        let shared = self.inner.state.lock().shared_logs.get(&node).copied();
+        shared.is_some_and(|(voted_in, end)| voted_in == term && index <= end)
     }
 
     /// Stores the address of a node from the membership.
@@ -167,20 +203,60 @@ impl Peers {
     /// Forgets the control connections. Each one closes when its last request is answered.
     pub(crate) fn reconnect(&self) {
         self.inner.state.lock().controls.clear();
+        self.close_prepared();
     }
 
     /// Opens a connection to a peer.
     pub(super) async fn connect(&self, to: NodeId, purpose: Purpose) -> io::Result<Connection> {
-        let address = {
-            let state = self.inner.state.lock();
-            state.redirects.get(&to).or_else(|| state.addresses.get(&to)).cloned()
+        let (address, limit) = {
+            let mut state = self.inner.state.lock();
+            let address = state.redirects.get(&to).or_else(|| state.addresses.get(&to)).cloned();
+            (address, state.connect_limits.entry(to).or_default().clone())
         };
         let unknown = || io::Error::other(format!("the address of node {to} is not known"));
         let address = address.ok_or_else(unknown)?;
         let Identity { node, cluster, wire, .. } = self.identity();
         let hello =
             Hello { protocol: PROTOCOL, cluster: cluster.clone(), from: *node, to, purpose };
-        Connection::connect(wire.as_deref(), &address, &hello).await
+        let opened = Connection::connect(wire.as_deref(), &address, &hello, &limit).await;
+        if opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            self.contacts().has_ended(to);
+        }
+        opened
+    }
+
+    /// Begins to open the replication connection that this node needs if it wins an election. On a long
+    /// link, that takes as long as the election itself.
+    pub(crate) fn prepare_replication(&self, to: NodeId) {
+        let mut state = self.inner.state.lock();
+        if state.prepared.get(&to).is_some_and(|(began, _)| began.elapsed() < CONNECT_WAIT_MAX) {
+            return;
+        }
+        let (sender, receiver) = oneshot::channel();
+        state.prepared.insert(to, (Instant::now(), receiver));
+        drop(state);
+        let peers = self.clone();
+        self.inner.tasks.spawn_until_shutdown(async move {
+            if let Ok(connection) = peers.connect(to, Purpose::Replication).await {
+                drop(sender.send(connection)); // another node may have won
+            }
+        });
+    }
+
+    /// Closes the connections of [`Peers::prepare_replication`].
+    pub(crate) fn close_prepared(&self) {
+        self.inner.state.lock().prepared.clear();
+    }
+
+    /// Takes the prepared replication connection, or opens one.
+    pub(super) async fn open_replication(&self, to: NodeId) -> io::Result<Connection> {
+        let prepared = self.inner.state.lock().prepared.remove(&to);
+        if let Some((_, opening)) = prepared
+            && let Ok(connection) = opening.await
+        {
+            return Ok(connection);
+        }
+        self.connect(to, Purpose::Replication).await
     }
 
     /// Sends a request over the control connection and waits for the answer.
@@ -191,7 +267,9 @@ impl Peers {
         body: Bytes,
         limit: Duration,
     ) -> Result<Bytes, CallError> {
-        control::ask(&self.control(to), Request::new(kind, body), format!("node {to}"), limit).await
+        let (request, answer) = Request::new(kind, body);
+        let request = request.patient(kind == Kind::Call);
+        control::ask(&self.control(to), (request, answer), format!("node {to}"), limit).await
     }
 
     /// Sends a request of the application.
@@ -214,10 +292,10 @@ impl Peers {
         &self,
         leader: NodeId,
         vote: Option<VoteRecord>,
-        limit: Duration,
     ) -> Result<Option<LogPosition>, CallError> {
         let body = vote.map_or_else(Vec::new, |vote| codec::encode(&vote));
-        let answer = self.request(leader, Kind::ReadIndex, Bytes::from(body), limit).await?;
+        let answer =
+            self.request(leader, Kind::ReadIndex, Bytes::from(body), PING_WAIT_MAX).await?;
         match messages::decode(&answer).map_err(|e| CallError::Unknown(e.to_string()))? {
             messages::ReadIndex::Position(position) => Ok(Some(position)),
             messages::ReadIndex::At(index) => Ok(Some(LogPosition { term: u64::MAX, index })),
@@ -228,12 +306,57 @@ impl Peers {
     /// Requests the last vote of `node`; `None` if that node does not answer. If many requests to
     /// that node are waiting, this method returns `None` at once, because a further request could
     /// delay the votes of an election.
-    pub(crate) async fn vote(&self, node: NodeId, limit: Duration) -> Option<VoteRecord> {
+    pub(crate) async fn vote(&self, node: NodeId) -> Option<VoteRecord> {
         if self.control(node).capacity() < CONTROL_QUEUE / 2 {
             return None;
         }
-        let answer = self.request(node, Kind::Ping, Bytes::new(), limit).await.ok()?;
+        let answer = self.request(node, Kind::Ping, Bytes::new(), PING_WAIT_MAX).await.ok()?;
         messages::decode(&answer).ok()
+    }
+
+    /// Sends a heartbeat, and measures the round trip. `None` if the node does not answer.
+    pub(crate) async fn heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) -> Option<Pong> {
+        let pong = Pong::decode(&self.timed_ping(node, codec::to_bytes(heartbeat)).await?);
+        let earlier = &mut self.inner.state.lock().of_earlier_releases;
+        if matches!(pong, Pong::Heartbeat(_)) {
+            earlier.remove(&node);
+        } else {
+            earlier.insert(node);
+        }
+        Some(pong)
+    }
+
+    /// How long to wait for the answer to an empty append, if not for as long as openraft does.
+    ///
+    /// For a node of an earlier release these appends are the heartbeats. It answers only after its disk
+    /// has synced, and openraft sends the next one only after the answer.
+    pub(super) fn empty_append_wait(&self, node: NodeId) -> Option<Duration> {
+        let is_earlier = self.inner.state.lock().of_earlier_releases.contains(&node);
+        let timeouts = is_earlier.then(|| self.contacts().timeouts())?;
+        Some(timeouts.heartbeat * 2 + timeouts.round_trip * 3 / 2)
+    }
+
+    /// Measures the round trip to a node.
+    pub(crate) async fn measure(&self, node: NodeId) {
+        self.timed_ping(node, Bytes::new()).await;
+    }
+
+    async fn timed_ping(&self, node: NodeId, body: Bytes) -> Option<Bytes> {
+        let sent = Instant::now();
+        let answer = self.request(node, Kind::Ping, body, PING_WAIT_MAX).await.ok()?;
+        self.contacts().measured(node, sent.elapsed());
+        Some(answer)
+    }
+
+    /// Asks whether `node` would vote for this node. `None` if it does not answer.
+    pub(crate) async fn pre_vote(
+        &self,
+        node: NodeId,
+        request: &VoteRequest<Types>,
+    ) -> Option<VoteResponse<Types>> {
+        let body = codec::to_bytes(&messages::vote_request_body(request));
+        let answer = self.request(node, Kind::PreVote, body, PING_WAIT_MAX).await.ok()?;
+        Some(messages::vote_response(&messages::decode(&answer).ok()?))
     }
 
     /// The queue of the control connection to a node. Starts the task for the connection if there
@@ -246,9 +369,17 @@ impl Peers {
         let (queue, requests) = mpsc::channel(CONTROL_QUEUE);
         state.controls.insert(to, queue.clone());
         drop(state);
-        let (patience, last_contact) = (self.identity().patience, Arc::default());
-        let options =
-            ControlOptions { patience, pending: CONTROL_PENDING, idle: None, last_contact };
+        let contacts = self.contacts().clone();
+        let options = ControlOptions {
+            patience: self.identity().patience,
+            pending: CONTROL_PENDING,
+            idle: None,
+            last_contact: Arc::default(),
+            is_replaced: Arc::new(move |_| {
+                contacts.working_leader().is_some_and(|node| node != to)
+            }),
+            tasks: self.inner.tasks.clone(),
+        };
         let peers = self.clone();
         let connect = move || {
             let peers = peers.clone();
@@ -257,222 +388,4 @@ impl Peers {
         self.inner.tasks.spawn_until_shutdown(control::run(connect, options, requests));
         queue
     }
-}
-
-impl RaftNetworkFactory<Types> for Peers {
-    type Network = Network;
-
-    async fn new_client(&mut self, target: NodeId, node: &Arc<Peer>) -> Network {
-        self.set_address(target, &node.address);
-        Network { peers: self.clone(), target, stream: None, control_only: false }
-    }
-
-    async fn new_heartbeat_client(&mut self, target: NodeId, node: &Arc<Peer>) -> Network {
-        self.set_address(target, &node.address);
-        Network { peers: self.clone(), target, stream: None, control_only: true }
-    }
-}
-
-/// Sends openraft's requests to one peer.
-pub(crate) struct Network {
-    peers: Peers,
-    target: NodeId,
-    /// The replication connection, which outlives the sessions on it.
-    stream: Option<Connection>,
-    /// Whether appends go over the control connection, as heartbeats do.
-    control_only: bool,
-}
-
-impl Network {
-    async fn request(&self, kind: Kind, body: Bytes, option: &RPCOption) -> Rpc<Bytes> {
-        let answer = self.peers.request(self.target, kind, body, option.soft_ttl()).await;
-        answer.map_err(|error| match error {
-            CallError::NotSent(what) => RPCError::Unreachable(Unreachable::from_string(what)),
-            CallError::Unknown(what) => RPCError::Network(NetworkError::from_string(what)),
-        })
-    }
-
-    /// openraft's error for an append that was not answered within the time `after`.
-    fn timeout(&self, after: Duration) -> RPCError<Types> {
-        RPCError::Timeout(Timeout {
-            action: openraft::RPCTypes::AppendEntries,
-            id: self.peers.identity().node,
-            target: self.target,
-            timeout: after,
-        })
-    }
-
-    /// Sends one append over the control connection.
-    async fn append_alone(
-        &mut self,
-        request: AppendEntriesRequest<Types>,
-        option: &RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        let mut body = bytes::BytesMut::new();
-        messages::put_append(request, &mut body);
-        let answer = self.request(Kind::Append, body.freeze(), option).await?;
-        let body: AppendResponseBody = decode(&answer)?;
-        Ok(messages::append_response(body))
-    }
-
-    /// Starts a session on the replication connection. Opens the connection if there is none.
-    ///
-    /// Before the method opens a connection, it waits for the first request. openraft delays this
-    /// request after a failure. Without the wait, the node would try to reach a dead peer without
-    /// any pause.
-    async fn session<S>(
-        &mut self,
-        mut input: S,
-        option: RPCOption,
-    ) -> Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>
-    where
-        S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
-    {
-        let mut first = None;
-        if self.stream.is_none() {
-            first = input.next().await;
-            if first.is_none() {
-                return Ok(Box::pin(futures::stream::empty()));
-            }
-            let opened = self.peers.connect(self.target, Purpose::Replication).await;
-            self.stream = Some(opened.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?);
-        }
-        // openraft's timeout is for heartbeats. A request with entries also waits for a disk.
-        let patience = option.soft_ttl().max(self.peers.identity().patience);
-        let late = self.timeout(patience);
-        let window = self.peers.identity().window;
-        let urgent = self.peers.inner.urgent.subscribe();
-        let mut session = Session::new(&mut self.stream, input, window, (patience, late), urgent);
-        if let Some(first) = first {
-            session.put(first);
-        }
-        Ok(Box::pin(futures::stream::unfold(session, Session::step)))
-    }
-}
-
-impl RaftNetworkV2<Types> for Network {
-    type SnapshotData = Arc<SnapshotFolder>;
-
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        self.append_alone(rpc, &option).await
-    }
-
-    fn stream_append<S>(
-        &mut self,
-        input: S,
-        option: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>>
-    where
-        S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
-    {
-        if self.control_only {
-            openraft::network::stream_append_sequential(self, input, option)
-        } else {
-            Box::pin(self.session(input, option))
-        }
-    }
-
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<Types>,
-        option: RPCOption,
-    ) -> Rpc<VoteResponse<Types>> {
-        failpoint!("vote.ask.before");
-        let body = codec::to_bytes(&messages::vote_request_body(&rpc));
-        let answer = self.request(Kind::Vote, body, &option).await?;
-        let body: VoteResponseBody = decode(&answer)?;
-        Ok(messages::vote_response(&body))
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<Types>,
-        option: RPCOption,
-    ) -> Rpc<VoteResponse<Types>> {
-        let LeaderId { term, voted_for } = rpc.vote.leader_id;
-        let pre_vote = &self.peers.identity().pre_vote;
-        if !pre_vote.grant(voted_for, term) {
-            let what = format!("this node granted its pre-vote for term {term} to another node");
-            return Err(RPCError::Unreachable(Unreachable::from_string(what)));
-        }
-        let body = codec::to_bytes(&messages::vote_request_body(&rpc));
-        let answer = self.request(Kind::PreVote, body, &option).await?;
-        let response = messages::vote_response(&decode(&answer)?);
-        // This node's log lags behind that of the peer, so this node can't win the election. Let it
-        // grant its pre-vote to another node.
-        if !response.vote_granted && response.last_log_id > rpc.last_log_id {
-            pre_vote.withdraw(voted_for);
-        }
-        Ok(response)
-    }
-
-    async fn full_snapshot(
-        &mut self,
-        vote: Vote,
-        snapshot: Snapshot,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let opened = self.peers.connect(self.target, Purpose::Snapshot).await;
-        let connection = opened.map_err(|e| StreamingError::Unreachable(Unreachable::new(&e)))?;
-        let _sending = SendingSnapshot::begin(&self.peers);
-        let sent = snapshot::send(connection, types::vote_record(&vote), snapshot.snapshot);
-        // Dropping `sent` closes the connection; then the receiver removes the incomplete snapshot.
-        let answer = tokio::select! {
-            answer = sent => answer,
-            closed = cancel => return Err(StreamingError::Closed(closed)),
-        };
-        match answer {
-            Ok(vote) => Ok(SnapshotResponse::new(types::vote(vote))),
-            Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
-        }
-    }
-
-    async fn transfer_leader(
-        &mut self,
-        req: TransferLeaderRequest<Types>,
-        option: RPCOption,
-    ) -> Rpc<TransferLeaderResponse<Types>> {
-        let body = codec::to_bytes(&messages::transfer_request_body(&req));
-        let answer = self.request(Kind::Transfer, body, &option).await?;
-        Ok(match decode(&answer)? {
-            TransferResponseBody::Done => Ok(()),
-            TransferResponseBody::VoteChanged { expected, actual } => {
-                let (expected, actual) = (types::vote(expected), types::vote(actual));
-                Err(TransferLeaderError::VoteChanged { expected, actual })
-            }
-            TransferResponseBody::LogNotFlushed { expected, actual } => {
-                let (expected, actual) = (expected.map(types::log_id), actual.map(types::log_id));
-                Err(TransferLeaderError::LogNotFlushed { expected, actual })
-            }
-        })
-    }
-
-    fn backoff(&self) -> Option<Backoff> {
-        let last = std::iter::repeat(BACKOFF_MS[BACKOFF_MS.len() - 1]);
-        Some(Backoff::new(BACKOFF_MS.into_iter().chain(last).map(Duration::from_millis)))
-    }
-}
-
-/// Decodes the body of an answer.
-fn decode<T: serde::de::DeserializeOwned>(body: &[u8]) -> Rpc<T> {
-    messages::decode(body).map_err(|e| RPCError::Network(NetworkError::new(&e)))
-}
-
-/// Converts an error of the connection for openraft.
-pub(super) fn network_error(error: &io::Error) -> RPCError<Types> {
-    RPCError::Network(NetworkError::new(error))
-}
-
-/// Queues one append on a connection; returns its sequence number.
-pub(super) fn put_append(connection: &mut Connection, request: AppendEntriesRequest<Types>) -> u64 {
-    let seq = connection.take_seq();
-    frame::put_with(&mut connection.out, Kind::Append, seq, |out| {
-        messages::put_append(request, out);
-    });
-    seq
 }

@@ -5,17 +5,20 @@
 //! writes. Otherwise, two sides with full buffers could wait for each other forever.
 
 use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::frame::{self, Frame, Kind, Reader, malformed};
 use super::listener::{self, Incoming};
 use super::messages::{Hello, PROTOCOL};
 use crate::codec;
-use crate::limits::CONNECT_WAIT;
+use crate::limits::{CONNECT_WAIT, CONNECT_WAIT_MAX, RECEIPT_INTERVAL};
 
 /// When this many bytes wait to be sent, no further requests are accepted.
 const OUT_BYTES: usize = 4 * 1024 * 1024;
@@ -30,12 +33,65 @@ pub(super) struct Connection {
     pub(super) next_seq: u64,
 }
 
+/// How long it may take to open a connection to one peer. The limit is short at first, so that a
+/// process that hangs costs little time, and grows if the peer needs more. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConnectLimit(Arc<Mutex<Duration>>);
+
+impl ConnectLimit {
+    /// The limit for a peer that is tried only once.
+    pub(super) fn longest() -> ConnectLimit {
+        ConnectLimit(Arc::new(Mutex::new(CONNECT_WAIT_MAX)))
+    }
+
+    async fn apply<T>(&self, opening: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let limit = (*self.0.lock()).clamp(CONNECT_WAIT, CONNECT_WAIT_MAX);
+        let began = Instant::now();
+        let opened = timeout(limit, opening).await;
+        if !matches!(opened, Ok(Err(_))) {
+            *self.0.lock() = began.elapsed() * 2;
+        }
+        opened.map_err(|_elapsed| timed_out())?
+    }
+}
+
+/// Shows the peer that its long request is still arriving, or is being stored. Otherwise the peer
+/// couldn't tell a thin link or a slow disk from a broken connection.
+pub(super) struct Receipts {
+    last: Instant,
+}
+
+impl Receipts {
+    pub(super) fn new() -> Receipts {
+        Receipts { last: Instant::now() }
+    }
+
+    /// The earliest time for the next receipt.
+    pub(super) fn due(&self) -> Instant {
+        self.last + RECEIPT_INTERVAL
+    }
+
+    /// Starts the interval anew, because the peer's wait has only just begun.
+    pub(super) fn postpone(&mut self) {
+        self.last = Instant::now();
+    }
+
+    /// Queues a receipt if one is due.
+    pub(super) fn put(&mut self, out: &mut BytesMut) {
+        if Instant::now() >= self.due() {
+            self.postpone();
+            frame::put(out, Kind::Answer, 0, &[]);
+        }
+    }
+}
+
 impl Connection {
     /// Connects and sends the first frame. If the peer refuses, the error contains its reason.
     pub(super) async fn connect(
         wire: Option<&dyn Encryption>,
         address: &str,
         hello: &Hello,
+        limit: &ConnectLimit,
     ) -> io::Result<Connection> {
         let work = async {
             let mut connection = Connection::new(listener::dial(wire, address, hello).await?);
@@ -47,7 +103,7 @@ impl Connection {
                 _ => Err(io::Error::other(text(&answer))),
             }
         };
-        timeout(CONNECT_WAIT, work).await.map_err(|_elapsed| timed_out())?
+        limit.apply(work).await
     }
 
     /// Accepts a connection: reads the first frame and lets `check` decide whether to refuse it.
@@ -79,7 +135,7 @@ impl Connection {
             accepted.map_err(io::Error::other)?;
             Ok((connection, hello))
         };
-        timeout(CONNECT_WAIT, work).await.map_err(|_elapsed| timed_out())?
+        timeout(CONNECT_WAIT_MAX, work).await.map_err(|_elapsed| timed_out())?
     }
 
     pub(super) fn new(Halves { reader, writer }: Halves) -> Connection {
@@ -130,4 +186,37 @@ pub(super) fn text(frame: &Frame) -> String {
 
 pub(super) fn timed_out() -> io::Error {
     io::Error::from(io::ErrorKind::TimedOut)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// The two ends of a connection in memory.
+    pub(in crate::peer) fn pair() -> (Connection, Connection) {
+        let wrapped = |stream| {
+            let (reader, writer) = tokio::io::split(stream);
+            Connection::new(Halves {
+                reader: ReadHalf::Wrapped(Box::new(reader)),
+                writer: WriteHalf::Wrapped(Box::new(writer)),
+            })
+        };
+        let (here, there) = tokio::io::duplex(4096);
+        (wrapped(here), wrapped(there))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_limit_for_connecting_grows_until_a_distant_peer_is_reached() {
+        let limit = ConnectLimit::default();
+        let open = |seconds| {
+            limit.apply(async move {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Ok(())
+            })
+        };
+        assert!(open(2).await.is_err());
+        assert!(open(2).await.is_ok() && open(2).await.is_ok());
+        assert!(open(0).await.is_ok());
+        assert!(open(2).await.is_err(), "the limit is short again");
+    }
 }

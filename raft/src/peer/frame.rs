@@ -2,7 +2,8 @@
 //!
 //! A frame has the body's length (4 bytes), the kind (1), a sequence number (8), the body, and the
 //! CRC32C of everything from the kind to the end of the body (4). Numbers are little-endian. An
-//! answer has the sequence number of its request.
+//! answer has the sequence number of its request. No request has the number 0: an empty answer with
+//! this number is a receipt, which only shows that the peer is still at work.
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::arithmetic_side_effects)]
 
 use std::io;
@@ -31,7 +32,7 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 pub(super) enum Kind {
     /// The first frame of a connection, a `Hello`.
     Hello = 1,
-    /// Appends entries. Without entries, it is a heartbeat.
+    /// Appends entries. Without entries, it only brings the vote and the commit index.
     Append = 2,
     /// Requests a vote.
     Vote = 3,
@@ -43,7 +44,8 @@ pub(super) enum Kind {
     ReadIndex = 6,
     /// A request of the application.
     Call = 7,
-    /// Checks whether the node is alive. A peer answers with its last vote.
+    /// Checks whether the node is alive. A peer answers with its last vote. With a body, this is a
+    /// `Heartbeat`.
     Ping = 8,
     /// The start of a snapshot, a `SnapshotHead`.
     SnapshotBegin = 9,
@@ -118,7 +120,7 @@ pub(super) fn put_with(out: &mut BytesMut, kind: Kind, seq: u64, fill: impl FnOn
     out.put_u32_le(crc);
 }
 
-/// Reads frames. [`Reader::next`] is cancel safe.
+/// Reads frames. Its methods are cancel safe.
 pub(super) struct Reader<R> {
     io: R,
     buffer: BytesMut,
@@ -139,16 +141,24 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     /// The next frame. The error kind is `UnexpectedEof` if the peer has closed the connection.
     pub(super) async fn next(&mut self) -> io::Result<Frame> {
         loop {
-            if let Some(frame) = self.take()? {
+            if let Some(frame) = self.step().await? {
                 return Ok(frame);
             }
-            self.buffer.reserve(self.room);
-            match self.io.read_buf(&mut self.buffer).await? {
-                0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-                read if read >= self.room => self.room = READ_BYTES_MAX,
-                _ => {}
-            }
         }
+    }
+
+    /// Like [`Reader::next`], but returns `None` as soon as a part of a frame has arrived.
+    pub(super) async fn step(&mut self) -> io::Result<Option<Frame>> {
+        if let Some(frame) = self.take()? {
+            return Ok(Some(frame));
+        }
+        self.buffer.reserve(self.room);
+        match self.io.read_buf(&mut self.buffer).await? {
+            0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+            read if read >= self.room => self.room = READ_BYTES_MAX,
+            _ => {}
+        }
+        self.take()
     }
 
     /// The next frame, if all its bytes are in the buffer.

@@ -7,9 +7,10 @@ use socket2::{SockRef, TcpKeepalive};
 use support::transport::{Encryption, Halves};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::messages::Hello;
-use crate::limits::{KEEPALIVE, KEEPALIVE_PROBES};
+use crate::limits::{CONNECT_WAIT, KEEPALIVE, KEEPALIVE_PROBES};
 
 /// Where a node accepts the connections of its peers.
 #[derive(Debug)]
@@ -100,12 +101,12 @@ pub(super) async fn dial(
 ) -> io::Result<Halves> {
     #[cfg(feature = "sim")]
     if crate::sim::is_on() {
-        return crate::sim::dial(hello.from, address).await;
+        return timeout(CONNECT_WAIT, crate::sim::dial(hello.from, address)).await?;
     }
     if let Some(opening) = wire.and_then(|wire| wire.dial(address)) {
         return opening.await;
     }
-    let stream = TcpStream::connect(address).await?;
+    let stream = timeout(CONNECT_WAIT, TcpStream::connect(address)).await??;
     set_tcp_options(&stream)?;
     // When the connection is closed, discard the requests that are not sent yet. Otherwise the
     // system would go on trying to send them for minutes, and after a network failure the peer
@@ -134,7 +135,6 @@ mod tests {
     use std::time::Duration;
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::time::timeout;
 
     use super::super::messages::{PROTOCOL, Purpose};
     use super::*;

@@ -8,6 +8,7 @@
 #![deny(clippy::indexing_slicing, clippy::expect_used, clippy::arithmetic_side_effects)]
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::{
@@ -68,6 +69,47 @@ pub(super) enum AppendResponseBody {
     Partial(Option<LogPosition>),
     Conflict,
     HigherVote(VoteRecord),
+}
+
+/// The body of a leader's ping.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) vote: VoteRecord,
+    /// False if the leader has no majority or hands over. The follower may then look for another one.
+    pub(crate) is_leading: bool,
+    /// The last entry that the follower has acknowledged to this leader.
+    pub(crate) acknowledged: Option<LogPosition>,
+}
+
+/// The answer to a [`Heartbeat`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct HeartbeatAnswer {
+    pub(crate) vote: VoteRecord,
+    pub(crate) committed: Option<LogPosition>,
+    /// How long the follower's disk takes for a sync.
+    pub(crate) sync: Duration,
+    pub(crate) is_refilling: bool,
+}
+
+/// The answer to a ping.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Pong {
+    Heartbeat(HeartbeatAnswer),
+    /// The node's last vote. This is also how a node of an earlier release answers a heartbeat.
+    Vote(Option<VoteRecord>),
+}
+
+impl Pong {
+    pub(super) fn decode(body: &[u8]) -> Pong {
+        decode(body).map_or_else(|_shorter| Pong::Vote(decode(body).ok()), Pong::Heartbeat)
+    }
+
+    pub(crate) fn vote(&self) -> Option<VoteRecord> {
+        match self {
+            Pong::Heartbeat(answer) => Some(answer.vote),
+            Pong::Vote(vote) => *vote,
+        }
+    }
 }
 
 /// A request for a vote or a pre-vote.

@@ -12,8 +12,8 @@
 //! A process that is not a node has a connection of a fourth kind, only for requests of the
 //! application (`caller` opens the connection, `agents` serves it). A connection of the fifth kind
 //! is handed to the application after its first frames. The first frame of a connection
-//! names the cluster, both sides and the kind. `client` sends openraft's requests to other nodes,
-//! `server` receives the requests of other nodes.
+//! names the cluster, both sides and the kind. `client` sends requests to other nodes,
+//! `network` passes those of openraft to it, and `server` receives the requests of other nodes.
 //!
 //! The protocol does not know what the application's bytes mean.
 //!
@@ -23,7 +23,7 @@
 //!   same framing, encryption and port. But agents have their own limits, so that they can't use up
 //!   the connections of peers, and a node accepts no consensus messages from agents.
 //! - **Two replication requests in flight** ([`crate::Options::window`]): more than two cost
-//!   processor time and make nothing faster.
+//!   processor time and make nothing faster, unless the answers are slow (`pace`).
 
 mod agents;
 mod caller;
@@ -35,7 +35,8 @@ mod frame;
 pub(crate) mod fuzz;
 mod listener;
 mod messages;
-mod pre_vote;
+mod network;
+mod pace;
 mod replication;
 mod server;
 mod snapshot;
@@ -44,6 +45,6 @@ pub(crate) use agents::Agents;
 pub use caller::{Caller, CallerOptions};
 pub(crate) use client::{Identity, Peers};
 pub use listener::Listener;
-pub(crate) use pre_vote::PreVote;
+pub(crate) use messages::{Heartbeat, HeartbeatAnswer, Pong};
 pub(crate) use server::Server;
 pub use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};

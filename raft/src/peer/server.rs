@@ -4,33 +4,31 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::{BoxFuture, Either};
+use futures::future::{BoxFuture, Either, ready};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
 use openraft::raft::TransferLeaderError;
-use parking_lot::Mutex;
 use support::tasks::{Tasks, blocking};
 use support::transport::Encryption;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, sleep_until, timeout};
 
 use super::agents::Agents;
-use super::connection::{Connection, send, timed_out};
+use super::connection::{Connection, Receipts, send, timed_out};
 use super::frame::{self, Frame, Kind, malformed};
 use super::listener::{Incoming, Listener};
-use super::messages::{
-    self, AppendResponseBody, Hello, Purpose, SnapshotHead, TransferResponseBody,
-};
-use super::pre_vote::PreVote;
+use super::messages::{self, Hello, Purpose, SnapshotHead, TransferResponseBody};
 use crate::codec;
 use crate::handle::{Admitted, Inbound};
 use crate::limits::{
     CONNECTIONS_MAX, CONTROL_PENDING, ENTRY_BYTES_MAX, SNAPSHOT_STALL, STREAM_PENDING,
 };
+use crate::liveness::{Contacts, Voter};
 use crate::options::NodeId;
 use crate::read_index::ReadIndex;
 use crate::snapshot::SnapshotStore;
-use crate::types::{self, Core, LeaderId, Types};
+use crate::types::{self, Core, Types};
+use crate::wal::Wal;
 
 /// Pause after a failed `accept`, for example because the process has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -52,10 +50,9 @@ pub(crate) struct Server {
     pub(crate) inbound: Arc<dyn Inbound>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) agents: Agents,
-    /// The candidate to which this node granted its last pre-vote.
-    pub(crate) pre_vote: Arc<PreVote>,
-    /// When this node last had contact with a leader.
-    pub(crate) contact: Arc<Mutex<Option<Instant>>>,
+    pub(crate) wal: Wal,
+    pub(crate) voter: Arc<Voter>,
+    pub(crate) contacts: Contacts,
 }
 
 impl Server {
@@ -124,7 +121,7 @@ impl Server {
                 drop(permit); // from here on, `agent_permit` counts the connection
                 self.agents.serve(connection, hello.from, self.inbound).await
             }
-            Purpose::Replication => self.replication(connection).await,
+            Purpose::Replication => self.replication(connection, hello.from).await,
             Purpose::Control => self.control(connection, hello.from).await,
             Purpose::Snapshot => self.snapshot(connection).await,
             Purpose::Stream => Err(malformed("a stream that nobody has admitted".to_owned())),
@@ -152,8 +149,9 @@ impl Server {
     /// Sessions exist only on the leader's side. When a session ends early, this node still answers
     /// all requests of that session, and the leader ignores the answers that belong to an earlier
     /// session.
-    async fn replication(self, mut connection: Connection) -> io::Result<()> {
+    async fn replication(self, mut connection: Connection, from: NodeId) -> io::Result<()> {
         let mut under_way = FuturesOrdered::new();
+        let mut receipts = Receipts::new();
         loop {
             let room = under_way.len() < STREAM_PENDING && connection.has_room();
             let busy = !under_way.is_empty();
@@ -164,8 +162,16 @@ impl Server {
                 biased;
                 Some((seq, answer)) = under_way.next(), if busy => respond(out, seq, answer),
                 sent = send(writer, out), if unsent => sent?,
-                frame = reader.next(), if room => {
-                    let frame = frame?;
+                frame = reader.step(), if room => {
+                    let Some(frame) = frame? else {
+                        // On a thin link, these bytes may be what delays the heartbeats.
+                        self.contacts.receives_from(from);
+                        receipts.put(out);
+                        continue;
+                    };
+                    if !busy {
+                        receipts.postpone();
+                    }
                     if frame.kind != Kind::Append {
                         return Err(malformed(format!("{:?} on a replication stream", frame.kind)));
                     }
@@ -173,6 +179,7 @@ impl Server {
                     let work = self.clone().append(frame.body);
                     under_way.push_back(work.map(move |answer| (seq, answer)));
                 }
+                () = sleep_until(receipts.due()), if busy => receipts.put(out),
             }
         }
     }
@@ -180,6 +187,7 @@ impl Server {
     /// Serves a control connection: answers each request when its result is ready.
     async fn control(self, mut connection: Connection, from: NodeId) -> io::Result<()> {
         let mut under_way = FuturesUnordered::new();
+        let mut receipts = Receipts::new();
         loop {
             // Requests of the application are refused at half of this limit, so that there is
             // always room for openraft's requests.
@@ -192,8 +200,11 @@ impl Server {
                 biased;
                 Some((seq, answer)) = under_way.next(), if busy => respond(out, seq, answer),
                 sent = send(writer, out), if unsent => sent?,
-                frame = reader.next(), if room => {
-                    let frame = frame?;
+                frame = reader.step(), if room => {
+                    let Some(frame) = frame? else {
+                        receipts.put(out);
+                        continue;
+                    };
                     if frame.kind == Kind::Call && under_way.len() >= CONTROL_PENDING {
                         frame::put(out, Kind::Busy, frame.seq, b"too many requests");
                         continue;
@@ -230,45 +241,41 @@ impl Server {
         match kind {
             Kind::Append => self.clone().append(body).boxed(),
             Kind::Vote => self.clone().vote(body).boxed(),
-            Kind::PreVote => self.clone().pre_vote(body).boxed(),
+            Kind::PreVote => ready(self.pre_vote(&body)).boxed(),
             Kind::Transfer => self.clone().transfer(body).boxed(),
             Kind::ReadIndex => self.clone().read_index(from, body).boxed(),
-            Kind::Ping => futures::future::ready(Ok(self.last_vote())).boxed(),
-            other => futures::future::ready(Err(format!("{other:?} is not a request"))).boxed(),
+            Kind::Ping => ready(self.ping(&body)).boxed(),
+            other => ready(Err(format!("{other:?} is not a request"))).boxed(),
         }
     }
 
     async fn append(self, body: Bytes) -> Result<Bytes, String> {
         failpoint!("append.receive.before");
         let request = messages::append_request(body).map_err(text)?;
+        self.contacts.heard(types::vote_record(&request.vote));
         let response = self.core.append_entries(request).await.map_err(text)?;
-        let appended = messages::append_response_body(&response);
-        if !matches!(appended, AppendResponseBody::HigherVote(_)) {
-            *self.contact.lock() = Some(Instant::now());
-        }
+        self.wal.vote_synced().await;
         failpoint!("append.answer.before");
-        Ok(encoded(&appended))
+        Ok(encoded(&messages::append_response_body(&response)))
     }
 
     async fn vote(self, body: Bytes) -> Result<Bytes, String> {
         let request = messages::decode(&body).map_err(text)?;
-        let response = self.core.vote(messages::vote_request(&request)).await.map_err(text)?;
+        let response = self.voter.vote(&self.core, messages::vote_request(&request)).await?;
         failpoint!("vote.answer.before");
         Ok(encoded(&messages::vote_response_body(&response)))
     }
 
-    async fn pre_vote(self, body: Bytes) -> Result<Bytes, String> {
-        let request = messages::decode(&body).map_err(text)?;
-        let request = messages::vote_request(&request);
-        let LeaderId { term, voted_for } = request.vote.leader_id;
-        let mut response = self.core.pre_vote(request).await.map_err(text)?;
-        response.vote_granted = response.vote_granted && self.pre_vote.grant(voted_for, term);
+    fn pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
+        let request = messages::decode(body).map_err(text)?;
+        let response = self.voter.pre_vote(&messages::vote_request(&request));
         Ok(encoded(&messages::vote_response_body(&response)))
     }
 
     async fn transfer(self, body: Bytes) -> Result<Bytes, String> {
         let request = messages::decode(&body).map_err(text)?;
         let request = messages::transfer_request(&request);
+        self.contacts.give_up(types::vote_record(request.from_leader()).term);
         let response = self.core.handle_transfer_leader(request).await.map_err(text)?;
         let transferred = match response {
             Ok(()) => TransferResponseBody::Done,
@@ -286,9 +293,12 @@ impl Server {
         Ok(encoded(&transferred))
     }
 
-    /// The answer to a ping: this node's last vote.
-    fn last_vote(&self) -> Bytes {
-        self.reads.vote().map_or_else(Bytes::new, |vote| encoded(&vote))
+    /// Answers a heartbeat, or any other ping with this node's last vote.
+    fn ping(&self, body: &[u8]) -> Result<Bytes, String> {
+        if body.is_empty() {
+            return Ok(self.wal.vote().map_or_else(Bytes::new, |vote| encoded(&vote)));
+        }
+        Ok(encoded(&self.voter.heartbeat(&messages::decode(body).map_err(text)?)))
     }
 
     async fn read_index(self, from: NodeId, body: Bytes) -> Result<Bytes, String> {
@@ -338,6 +348,7 @@ impl Server {
         let installing = self.snapshots.begin_install().await;
         let installed = self.core.install_full_snapshot(types::vote(vote), snapshot).await;
         drop(installing);
+        self.wal.vote_synced().await;
         let answer =
             installed.map(|response| encoded(&types::vote_record(&response.vote))).map_err(text);
         respond(&mut connection.out, 0, answer);
@@ -345,9 +356,14 @@ impl Server {
     }
 }
 
-/// Receives the next frame of a snapshot.
+/// Receives the next frame of a snapshot, however long that takes while bytes move.
 async fn next(connection: &mut Connection) -> io::Result<Frame> {
-    timeout(SNAPSHOT_STALL, connection.reader.next()).await.map_err(|_elapsed| timed_out())?
+    loop {
+        let step = timeout(SNAPSHOT_STALL, connection.reader.step()).await;
+        if let Some(frame) = step.map_err(|_elapsed| timed_out())?? {
+            return Ok(frame);
+        }
+    }
 }
 
 /// Queues the answer to a request.

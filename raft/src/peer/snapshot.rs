@@ -8,7 +8,7 @@ use std::sync::Arc;
 use support::tasks::blocking;
 use tokio::time::timeout;
 
-use super::connection::{Connection, text, timed_out};
+use super::connection::{self, Connection, text, timed_out};
 use super::frame::{self, Kind};
 use super::messages::{self, SnapshotHead};
 use crate::codec;
@@ -51,8 +51,13 @@ pub(super) async fn send(
     }
 }
 
+/// Sends everything that is queued, however long that takes while bytes move.
 async fn flush(connection: &mut Connection) -> io::Result<()> {
-    timeout(SNAPSHOT_STALL, connection.flush()).await.map_err(|_elapsed| timed_out())?
+    while !connection.out.is_empty() {
+        let sent = connection::send(&mut connection.writer, &mut connection.out);
+        timeout(SNAPSHOT_STALL, sent).await.map_err(|_elapsed| timed_out())??;
+    }
+    Ok(())
 }
 
 /// The next chunk of a file, read on another thread.

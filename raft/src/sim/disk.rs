@@ -28,6 +28,8 @@ const SECTOR: usize = 512;
 pub struct DiskFaults {
     /// Maximum duration of a group of writes. Each group takes a random time up to this maximum.
     pub slowness: Duration,
+    /// Whether no write ends, until the disk gets other faults.
+    pub hangs: bool,
     /// How many of a thousand syncs fail.
     pub sync_errors: u32,
     /// How many of a thousand writes fail.
@@ -139,6 +141,11 @@ impl Disk {
         let mut state = self.state.lock();
         let slowness = state.faults(dir).slowness;
         (!slowness.is_zero()).then(|| slowness.mul_f64(state.rng.random_range(0.0..1.0)))
+    }
+
+    /// Whether the disk of `dir` hangs.
+    pub(super) fn hangs(&self, dir: &Path) -> bool {
+        self.state.lock().faults(dir).hangs
     }
 
     /// Returns an error with the probability that `of` selects from the disk's faults.

@@ -28,4 +28,4 @@ pub use net::{LinkSpeed, Listener, Net};
 pub(crate) use witness::Witnessed;
 pub use witness::{Applied, Witness};
 pub use world::{World, begin, is_on, world};
-pub(crate) use world::{dial, disk_file, disk_time};
+pub(crate) use world::{dial, disk_file, disk_stall, disk_time};

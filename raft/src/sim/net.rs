@@ -17,6 +17,9 @@ use crate::peer::{Halves, ReadHalf as In, WriteHalf as Out};
 
 /// Number of bytes that a connection buffers in each direction.
 const BUFFER: usize = 256 * 1024;
+/// Number of bytes that one connection sends before the others of its link get their turn.
+const PIECE: usize = 16 * 1024;
+
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: usize = 64;
 
@@ -30,6 +33,9 @@ pub struct LinkSpeed {
     /// How many of a thousand messages take a hundred times as long, as if they were lost and sent
     /// again.
     pub stalls: u32,
+    /// The bytes a second that pass from one node to another, over all their connections together.
+    /// `None` is no limit.
+    pub rate: Option<u32>,
 }
 
 /// The network between the nodes.
@@ -52,6 +58,8 @@ struct State {
     cuts: BTreeSet<(NodeId, NodeId)>,
     /// How often each node's process has ended.
     lives: BTreeMap<NodeId, u64>,
+    /// Until when the link from the first node to the second is busy.
+    busy: BTreeMap<(NodeId, NodeId), Instant>,
 }
 
 /// Accepts the connections to one address.
@@ -93,10 +101,11 @@ impl Net {
             latency: Duration::from_micros(200),
             jitter: Duration::from_micros(300),
             stalls: 0,
+            rate: None,
         };
         let rng = StdRng::seed_from_u64(seed ^ 0x0e17);
         let (ports, cuts, lives) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        let state = Mutex::new(State { rng, lane, ports, cuts, lives });
+        let state = Mutex::new(State { rng, lane, ports, cuts, lives, busy: BTreeMap::new() });
         Net { state, changed: watch::Sender::new(0) }
     }
 
@@ -166,9 +175,10 @@ impl Net {
     ) {
         let (pieces, mut queue) = mpsc::channel::<(Instant, Vec<u8>)>(256);
         let take = async {
-            let mut piece = vec![0; 64 * 1024];
+            let mut piece = vec![0; PIECE];
             let mut last = Instant::now();
             while let Ok(size @ 1..) = from.read(&mut piece).await {
+                self.transmit(direction, size).await;
                 last = last.max(self.arrival());
                 if pieces.send((last, piece[..size].to_vec())).await.is_err() {
                     return;
@@ -202,6 +212,19 @@ impl Net {
         // The notification that the connection is closed takes as long as a message.
         tokio::time::sleep_until(self.arrival()).await;
         self.uncut(direction).await;
+    }
+
+    /// Waits until the link has taken this many bytes.
+    async fn transmit(&self, direction: Direction, bytes: usize) {
+        let now = Instant::now();
+        let until = {
+            let mut state = self.state.lock();
+            let Some(rate) = state.lane.rate else { return };
+            let busy = state.busy.entry((direction.from.0, direction.to.0)).or_insert(now);
+            *busy = now.max(*busy) + Duration::from_secs(bytes as u64) / rate;
+            *busy
+        };
+        tokio::time::sleep_until(until).await;
     }
 
     /// The arrival time of a message that is sent at the time of this call.

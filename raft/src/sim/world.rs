@@ -64,6 +64,13 @@ pub(crate) async fn disk_time(dir: &Path) {
     }
 }
 
+/// Waits while the simulated disk of `dir` hangs. What is queued for it is lost in a crash meanwhile.
+pub(crate) async fn disk_stall(dir: &Path) {
+    while WORLD.get().is_some_and(|world| world.disk.hangs(dir)) {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+}
+
 /// Opens a connection in the simulated network.
 pub(crate) async fn dial(from: NodeId, address: &str) -> io::Result<Halves> {
     world_of(WORLD.get()).net.dial(from, address).await

@@ -6,17 +6,20 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use support::tasks::{Tasks, blocking};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use super::file::LogFile;
 use super::index::{Index, Location, LogPosition, VoteRecord};
 use super::record::{self, HEADER_BYTES, Kind, Record};
 use super::recover::{self, End};
 use super::segment::{Folder, SEGMENT_HEADER, create_dir};
+use super::sync_times::SyncTimes;
 use super::writer::{self, Carried, Job, Writer};
 use crate::error::Fault;
 use crate::limits::{BATCH_ENTRIES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, WAL_QUEUE};
@@ -40,6 +43,9 @@ pub(super) struct Shared {
     pub(super) index: Mutex<Index>,
     /// Bytes written since the log was opened.
     pub(super) appended: AtomicU64,
+    pub(super) sync_times: Mutex<SyncTimes>,
+    /// The number of votes for a new term or another node that are not on disk yet.
+    pub(super) unsynced_votes: watch::Sender<usize>,
 }
 
 /// The log. Cheap to clone.
@@ -79,7 +85,12 @@ impl Wal {
         // on them from here on.
         end.segment.file.sync_data().map_err(|e| Fault::at(&end.segment.path, e))?;
         let Index { vote, purged, committed, .. } = index;
-        let shared = Arc::new(Shared { index: Mutex::new(index), appended: AtomicU64::new(0) });
+        let shared = Arc::new(Shared {
+            index: Mutex::new(index),
+            appended: AtomicU64::new(0),
+            sync_times: Mutex::default(),
+            unsynced_votes: watch::Sender::new(0),
+        });
         let writer = Writer {
             options,
             folder,
@@ -108,7 +119,44 @@ impl Wal {
 
     /// Stores a vote; returns when it is on disk.
     pub(crate) async fn save_vote(&self, vote: VoteRecord) -> io::Result<()> {
-        self.write_durably(writer::vote_record(vote)).await
+        let (done, written) = waiter();
+        self.send_vote(vote, done).await?;
+        written.await
+    }
+
+    /// Stores a vote; returns when it is in the queue. Nobody may be told of the vote before
+    /// [`Wal::vote_synced`] has returned.
+    pub(crate) async fn queue_vote(&self, vote: VoteRecord) -> io::Result<()> {
+        self.send_vote(vote, Box::new(drop)).await
+    }
+
+    async fn send_vote(&self, vote: VoteRecord, done: Done) -> io::Result<()> {
+        // That the candidate of the last vote has won is no new promise, and may be lost.
+        let is_new =
+            self.vote().is_none_or(|last| (last.term, last.node) != (vote.term, vote.node));
+        let shared = Arc::clone(&self.shared);
+        shared.unsynced_votes.send_modify(|count| *count += usize::from(is_new));
+        let done: Done = Box::new(move |result| {
+            shared
+                .unsynced_votes
+                .send_modify(|count| *count -= usize::from(is_new && result.is_ok()));
+            done(result);
+        });
+        self.send(Job::Write { records: vec![writer::vote_record(vote)], done: Some(done) }).await
+    }
+
+    /// Whether the last vote is on disk.
+    pub(crate) fn is_vote_synced(&self) -> bool {
+        *self.shared.unsynced_votes.borrow() == 0
+    }
+
+    /// Returns when the last vote is on disk, and so everything before it. After a failed write, this
+    /// never returns.
+    pub(crate) async fn vote_synced(&self) {
+        if !self.is_vote_synced() {
+            // The sender belongs to this log, so it is never gone.
+            drop(self.shared.unsynced_votes.subscribe().wait_for(|count| *count == 0).await);
+        }
     }
 
     /// Removes the entries from index `from` on. The removal reaches the disk before any later
@@ -122,10 +170,29 @@ impl Wal {
 
     /// Removes the entries up to and including `upto`; returns when the removal is on disk.
     pub(crate) async fn purge(&self, upto: LogPosition) -> io::Result<()> {
+        let (done, written) = waiter();
+        self.send(Job::Write { records: vec![writer::purge_record(upto)], done: Some(done) })
+            .await?;
+        written.await
+    }
+
+    /// Like [`Wal::purge`], but returns when the removal is in the queue. It reaches the disk before
+    /// any later write.
+    pub(crate) async fn queue_purge(&self, upto: LogPosition) -> io::Result<()> {
         failpoint!("wal.purge.before", io::Error::other);
-        self.write_durably(writer::purge_record(upto)).await?;
+        self.send(Job::Write { records: vec![writer::purge_record(upto)], done: None }).await?;
         failpoint!("wal.purge.after", io::Error::other);
         Ok(())
+    }
+
+    /// How long the disk takes for a group of writes at present.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.shared.sync_times.lock().current(Instant::now())
+    }
+
+    /// Whether the queue of the writer is half full. A full one would stop openraft's core.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.queue.capacity() < WAL_QUEUE / 2
     }
 
     /// Stores the position of the last committed entry in memory. The writer thread writes this
@@ -183,18 +250,6 @@ impl Wal {
         if self.queue.send(Job::Stop).await.is_err() {}
     }
 
-    /// Writes one record; returns when it is on disk.
-    async fn write_durably(&self, record: Record) -> io::Result<()> {
-        let (sender, receiver) = oneshot::channel();
-        let done: Done = Box::new(move |result| {
-            if sender.send(result).is_err() {
-                tracing::debug!("the caller no longer waits for its write");
-            }
-        });
-        self.send(Job::Write { records: vec![record], done: Some(done) }).await?;
-        receiver.await.map_err(|_closed| stopped())?
-    }
-
     /// Adds the records to the index in memory, then to the queue of the writer. The index and the
     /// queue have the same order, because there is only one caller at a time: first the code that
     /// starts or recovers the node, then openraft's core.
@@ -237,6 +292,17 @@ impl Wal {
         }
         plan
     }
+}
+
+/// A callback for the writer, and a future that returns its result.
+fn waiter() -> (Done, impl Future<Output = io::Result<()>>) {
+    let (sender, receiver) = oneshot::channel();
+    let done: Done = Box::new(move |result| {
+        if sender.send(result).is_err() {
+            tracing::debug!("the caller no longer waits for its write");
+        }
+    });
+    (done, async { receiver.await.map_err(|_closed| stopped())? })
 }
 
 fn stopped() -> io::Error {

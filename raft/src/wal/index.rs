@@ -26,6 +26,13 @@ pub(crate) struct VoteRecord {
     pub(crate) committed: bool,
 }
 
+impl VoteRecord {
+    /// Takes a term without supporting a candidate in it. No node has the number 0.
+    pub(crate) const fn for_nobody(term: u64) -> VoteRecord {
+        VoteRecord { term, node: 0, committed: false }
+    }
+}
+
 /// The location of an entry on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Location {

@@ -29,6 +29,7 @@ mod index;
 mod record;
 mod recover;
 mod segment;
+mod sync_times;
 mod writer;
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::handle::{Done, Shared, WalOptions};
 use super::index::{Location, LogPosition, VoteRecord};
@@ -54,6 +55,9 @@ impl Writer {
     pub(super) async fn run(mut self, mut queue: mpsc::Receiver<Job>) {
         let mut failed: Option<String> = None;
         while let Some(job) = queue.recv().await {
+            self.shared.sync_times.lock().begin(Instant::now());
+            #[cfg(feature = "sim")]
+            crate::sim::disk_stall(&self.options.dir).await;
             let (group, stop) = gather(job, &mut queue);
             if failed.is_none()
                 && let Err(error) = self.write(&group)
@@ -66,6 +70,7 @@ impl Writer {
             failpoint!("wal.done.before");
             #[cfg(feature = "sim")]
             crate::sim::disk_time(&self.options.dir).await;
+            self.shared.sync_times.lock().end(Instant::now());
             for job in group {
                 let Some(done) = job.done else { continue };
                 done(failed.as_ref().map_or(Ok(()), |text| Err(io::Error::other(text.clone()))));

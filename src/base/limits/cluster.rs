@@ -19,6 +19,12 @@ pub const WAIT_JITTER_PART: u32 = 16;
 pub const WAITERS_MAX: usize = 100_000;
 /// Maximum number of topics for which one blocking read may wait.
 pub const TOPICS_MAX: usize = 8;
+/// A renewal that the log has not committed after this time is confirmed from the leader's memory.
+pub const RENEWAL_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A disk whose syncs take this long is reported as a problem. Source: etcd and ZooKeeper warn from this time.
+pub const SLOW_SYNC: Duration = Duration::from_secs(1);
+
 /// How long a proposed write may take before its outcome is reported as unknown.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of commands from this node's APIs that may be in flight; further ones are

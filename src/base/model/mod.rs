@@ -23,6 +23,7 @@ mod order;
 mod prepared;
 mod query;
 mod reply;
+mod servers;
 mod session;
 mod space;
 mod template;
@@ -61,6 +62,7 @@ pub use prepared::{
 };
 pub use query::{Consistency, Query, ReadOptions};
 pub use reply::{Refusal, Reply, Unavailable, Written};
+pub use servers::{ServerCondition, ServerConditions, ServerStanding};
 pub use session::{Behavior, Session, SessionSpec};
 pub use space::{Space, SpaceOperation, SpaceRefusal, SpaceReply, SpaceRow};
 pub use template::{InvalidTemplate, Template};

@@ -9,7 +9,7 @@ use super::member::{Member, MemberStatus};
 use super::space::Space;
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 9;
+pub const SERVER_VERSION: u32 = 10;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -40,6 +40,8 @@ pub enum Feature {
     Datacenters,
     /// The keyspace of ZooKeeper.
     ZooKeeper,
+    /// Renewals that the leader confirms from memory, and the request for [`ServerConditions`](super::ServerConditions).
+    SlowServers,
 }
 
 impl Feature {
@@ -55,6 +57,7 @@ impl Feature {
             Self::Spaces => 7,
             Self::Datacenters => 8,
             Self::ZooKeeper => 9,
+            Self::SlowServers => 10,
         }
     }
 

@@ -180,10 +180,20 @@ pub enum Gauge {
     ContainersFailing,
     /// The number of containers that keep exiting and starting. Only the scheduler's leader has a value.
     ContainersRestarting,
+    /// The time that the disk takes for a sync of the log, or for which one hangs.
+    RaftSync,
+    /// The longest round trip to a server with a vote.
+    RaftRoundTrip,
+    /// The number of elections in the last minute that replaced a silent leader.
+    RaftRecentElections,
+    /// The number of servers with a vote that answer and keep up with the log. Only the leader has a value.
+    RaftVotersCaughtUp,
+    /// The number of servers without a vote.
+    RaftLearners,
 }
 
 /// The gauges, in the order of [`Gauge`].
-pub(super) const GAUGES: [(Gauge, MetricDescription); 24] = [
+pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
     (
         Gauge::RaftLeader,
         text(
@@ -405,6 +415,50 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 24] = [
             "containers",
             "containers that keep exiting and starting; NaN except on the leader of the scheduler",
         ),
+    ),
+    (
+        Gauge::RaftSync,
+        text(
+            "portolan_raft_sync_time_seconds",
+            "consul.raft.sync_time_seconds",
+            &[],
+            "seconds",
+            "time that the disk takes for a sync of the log, or for which one hangs",
+        ),
+    ),
+    (
+        Gauge::RaftRoundTrip,
+        text(
+            "portolan_raft_round_trip_seconds",
+            "consul.raft.round_trip_seconds",
+            &[],
+            "seconds",
+            "longest round trip to a server with a vote",
+        ),
+    ),
+    (
+        Gauge::RaftRecentElections,
+        text(
+            "portolan_raft_recent_elections",
+            "consul.raft.recent_elections",
+            &[],
+            "",
+            "elections in the last minute that replaced a silent leader",
+        ),
+    ),
+    (
+        Gauge::RaftVotersCaughtUp,
+        text(
+            "portolan_raft_voters_caught_up",
+            "consul.raft.voters_caught_up",
+            &[],
+            "",
+            "servers with a vote that answer and keep up with the log; only the leader has a value",
+        ),
+    ),
+    (
+        Gauge::RaftLearners,
+        text("portolan_raft_learners", "consul.raft.learners", &[], "", "servers without a vote"),
     ),
 ];
 

@@ -48,7 +48,12 @@ impl Source for Api {
         route: &'static str,
         query: &[(&str, &str)],
     ) -> Result<T> {
-        self.get_json(route, query).await
+        let answer = self.send(Method::GET, route, query, Vec::new()).await?;
+        // An agent of an earlier release lacks some routes, which the report expects.
+        if answer.is_unknown_path() {
+            return Err(StatusError::new(answer.status, &answer.body).into());
+        }
+        answer.expect_ok()?.json()
     }
 
     fn status_of(error: &anyhow::Error) -> Option<u16> {

@@ -63,10 +63,9 @@ impl Status {
             print_problems(&problems, console)?;
             let summaries =
                 [report.datacenters_summary(), report.etcd_summary(), report.zookeeper_summary()];
-            for note in
-                summaries.iter().flatten().chain(&report.backups).chain(&report.local_users())
-            {
-                console.print(printable(note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
+            let notes = report.slow_servers().into_iter().chain(summaries.into_iter().flatten());
+            for note in notes.chain(report.backups.clone()).chain(report.local_users()) {
+                console.print(printable(&note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
             }
             if report.has_critical_checks() {
                 console.print(
@@ -124,6 +123,9 @@ mod tests {
 
     const AGENT: (u16, &str) = (200, r#"{"Config":{"Datacenter":"dc1"}}"#);
     const SERVICES: (u16, &str) = (200, r#"{"consul":[],"web":["a"]}"#);
+    /// An agent of an earlier release doesn't know the conditions of the servers.
+    const NO_CONDITIONS: (u16, &str) =
+        (404, "Invalid URL path: not a recognized HTTP API endpoint");
 
     fn members(lost: u8, version: &str) -> String {
         format!(
@@ -137,7 +139,9 @@ mod tests {
     fn status(line: &[&str], members: &str, leader: &str, checks: &str) -> (u8, String) {
         let nodes = (200, r#"[{"Node":"h1","ID":""},{"Node":"H2","ID":"2"}]"#);
         let last = if leader == "\"\"" { (200, r#"{"Servers":[]}"#) } else { (200, "[]") };
-        let answers = [AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes, last];
+        let mut answers =
+            vec![AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes, last];
+        answers.extend((leader != "\"\"").then_some(NO_CONDITIONS));
         let (code, out, err, _) = COMMANDS.run_with(line, &answers);
         assert_eq!(err, "");
         (code, out)
@@ -148,7 +152,16 @@ mod tests {
         let (members, leader) = (members(1, "0.2.0"), (200, "\"10.0.0.1:8300\""));
         for (answer, expected) in [(404, 0), (403, 0), (500, 2)] {
             let none = (200, "[]");
-            let answers = [AGENT, (200, &*members), leader, SERVICES, none, none, (answer, "no")];
+            let answers = [
+                AGENT,
+                (200, &*members),
+                leader,
+                SERVICES,
+                none,
+                none,
+                (answer, "no"),
+                NO_CONDITIONS,
+            ];
             let (code, out, _, _) = COMMANDS.run_with(&["status"], &answers);
             assert_eq!((code, out.contains("networks can't be read")), (expected, expected == 2));
         }

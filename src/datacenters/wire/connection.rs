@@ -26,8 +26,10 @@ const PING_INTERVAL: Duration = Duration::from_millis(200);
 const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// The same for a slow connection, in round trips.
 const SUSPECT_AFTER_ROUND_TRIPS: u32 = 5;
-/// The silence after which a connection is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The silence after which a connection is closed. After a stall of seven seconds, TCP repeats a packet at 13.
+const SILENCE_MAX: Duration = Duration::from_secs(14);
+/// The longest silence after which a connection is only suspect.
+const SUSPECT_AFTER_MAX: Duration = Duration::from_secs(5);
 /// How long the last frame may take to reach the other side.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -102,7 +104,7 @@ impl Connection {
     /// Whether the connection is closed, or has been silent for unusually long.
     pub(crate) fn is_suspect(&self) -> bool {
         let limit = self.round_trip() * SUSPECT_AFTER_ROUND_TRIPS;
-        self.is_closed() || self.silence() >= limit.clamp(SUSPECT_AFTER, SILENCE_MAX / 2)
+        self.is_closed() || self.silence() >= limit.clamp(SUSPECT_AFTER, SUSPECT_AFTER_MAX)
     }
 
     /// Ends all calls of both sides at once. The driver reports the cause to the other side.

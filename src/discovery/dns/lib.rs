@@ -33,6 +33,7 @@ mod fair_semaphore;
 pub mod frame;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+mod last_known;
 mod local_names;
 mod lru;
 mod name;

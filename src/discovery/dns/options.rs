@@ -110,7 +110,7 @@ impl Options {
     /// The consistency of the reads that answers are made from.
     ///
     /// In Consul, `use_cache` stores answers on the agent for up to `cache_max_age`. Portolan needs
-    /// no such cache, so these options limit the age of the data instead.
+    /// such a cache only for other datacenters, so these options also limit the age of the local data.
     pub(super) fn consistency(&self) -> Consistency {
         match (self.use_cache, self.allow_stale) {
             (true, _) if self.cache_max_age.is_zero() => Consistency::StaleWithin(self.max_stale),

@@ -1,13 +1,14 @@
 //! Answers with the data of other datacenters.
 //!
-//! A question takes one round trip. Its answer is not cached, because finding out whether a cached answer is
-//! still valid would take that round trip too. These questions have their own bounds and their own turn for
+//! A question takes one round trip. Finding out whether a cached answer is still valid would take that round trip
+//! too, so one is used only when the datacenter doesn't answer (`last_known`).
+//! These questions have their own bounds and their own turn for
 //! large answers, so a slow datacenter takes nothing that a local question waits for.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{Answer, Query, Unavailable, shuffle};
+use base::model::{Answer, Consistency, Query, Read, Unavailable, shuffle};
 use client::{Executed, seen_from_outside};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -16,6 +17,7 @@ use super::answer;
 use super::catalog::Catalog;
 use super::context::AnswerContext;
 use super::fair_semaphore::FairSemaphore;
+use super::last_known::LastKnown;
 use super::name::Lookup;
 use super::resolve::{Resolver, SMALL_ANSWER_MAX, build, instances, unexpected};
 use super::response::Response;
@@ -40,11 +42,16 @@ enum Awaited {
 pub(super) struct RemoteBounds {
     waiting: Arc<FairSemaphore<Awaited>>,
     large_answers: Mutex<()>,
+    last_known: LastKnown,
 }
 
 impl RemoteBounds {
     pub(super) fn new() -> Self {
-        Self { waiting: FairSemaphore::new(WAITING_MAX), large_answers: Mutex::default() }
+        Self {
+            waiting: FairSemaphore::new(WAITING_MAX),
+            large_answers: Mutex::default(),
+            last_known: LastKnown::new(),
+        }
     }
 
     async fn within(
@@ -102,11 +109,11 @@ impl<C: Catalog> Resolver<C> {
         let datacenter = context.datacenter;
         match lookup {
             Lookup::Node(name) => {
-                let read = self.catalog.read_in(datacenter, Query::NodeServices(name)).await?;
+                let read = self.read_in(datacenter, Query::NodeServices(name)).await?;
                 Self::node(context, &read)
             }
             Lookup::Service { name, tag } => {
-                let read = self.catalog.read_in(datacenter, Query::HealthService(name)).await?;
+                let read = self.read_in(datacenter, Query::HealthService(name)).await?;
                 let found: Vec<_> =
                     instances(&read)?.iter().filter_map(seen_from_outside).collect();
                 let work = || answer::service(context, &found, tag.as_deref());
@@ -114,6 +121,16 @@ impl<C: Catalog> Resolver<C> {
             }
             Lookup::PreparedQuery(name) => self.execute(Some(datacenter), context, name).await,
             _ => Ok(answer::nonexistent(context)),
+        }
+    }
+
+    async fn read_in(&self, datacenter: &str, query: Query) -> Result<Read, Unavailable> {
+        let reading = self.catalog.read_in(datacenter, query.clone());
+        match self.options.consistency() {
+            Consistency::StaleWithin(age_max) if self.options.use_cache => {
+                self.remote.last_known.read((datacenter.to_owned(), query), age_max, reading).await
+            }
+            _ => reading.await,
         }
     }
 

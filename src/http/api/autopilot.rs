@@ -165,6 +165,11 @@ async fn cluster_health(call: &Call) -> Result<ClusterHealth, Failure> {
     Ok(ClusterHealth { servers, healthy, failure_tolerance })
 }
 
+/// `GET /v1/internal/servers`: the servers of this datacenter, as their leader sees them.
+pub(super) async fn conditions(call: Call) -> Outcome {
+    Ok(call.json(&call.backends.client.server_conditions().await?))
+}
+
 /// `GET /v1/operator/autopilot/health`: answers 429 if a server is not healthy.
 pub(super) async fn health(call: Call) -> Outcome {
     let ClusterHealth { servers, healthy, failure_tolerance } = cluster_health(&call).await?;

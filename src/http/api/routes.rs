@@ -517,6 +517,12 @@ static ROUTES: &[Route] = &[
     ),
     operator(
         GET,
+        "/v1/internal/servers",
+        Async(|call| Box::pin(autopilot::conditions(call))),
+        "which servers have caught up, and how slow their disks and links are",
+    ),
+    operator(
+        GET,
         "/v1/operator/autopilot/health",
         Async(|call| Box::pin(autopilot::health(call))),
         "whether the servers are healthy",

@@ -31,7 +31,7 @@ use super::hashes::MemberHash;
 use super::local::{GREETING_HEADER, LocalMember};
 use super::options::Security;
 use super::traffic::Metered;
-use crate::member::{Stream, connect};
+use crate::member::{AddressBook, Stream};
 
 /// The path that answers with a member's newest roster.
 pub(super) const ROSTER_PATH: &str = "/portolan/roster";
@@ -41,7 +41,7 @@ pub(super) const HASH_PATH: &str = "/portolan/hash";
 pub(super) const RAFT_PATH: &str = "/portolan/raft";
 pub(super) const RAFT_PROTOCOL: &str = "portolan-raft";
 /// How long a member waits for the roster of another, and how large that may be.
-const ROSTER_WAIT: Duration = Duration::from_millis(1500);
+const ROSTER_WAIT: Duration = Duration::from_secs(3);
 const ROSTER_BYTES_MAX: usize = 1024 * 1024;
 /// How long a member waits for a hash or a probe. The other closes the connection after this time.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
@@ -58,12 +58,13 @@ struct Inner {
     /// The authorities of the system, if the flags name none.
     public: std::sync::OnceLock<Vec<CertificateDer<'static>>>,
     expect: Expect,
+    addresses: AddressBook,
     /// The recent warnings, by URL and kind of error.
     warned: Mutex<BTreeMap<(String, ErrorKind), Instant>>,
 }
 
 impl PeerClient {
-    pub(super) fn new(security: &Security) -> Result<Self, tls::TlsError> {
+    pub(super) fn new(security: &Security, addresses: AddressBook) -> Result<Self, tls::TlsError> {
         let mut files = security.files.clone();
         if let Some((certificate, key)) = security.outgoing.clone() {
             (files.cert_file, files.key_file) = (Some(certificate), Some(key));
@@ -78,6 +79,7 @@ impl PeerClient {
             files,
             public: std::sync::OnceLock::new(),
             expect,
+            addresses,
             warned: Mutex::default(),
         })))
     }
@@ -188,7 +190,7 @@ impl PeerClient {
     async fn connect(&self, url: &Url) -> io::Result<Box<dyn Stream>> {
         let stream: Box<dyn Stream> = match &url.address {
             Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
-            Address::Tcp(host, port) => Box::new(connect(host, *port).await?),
+            Address::Tcp(host, port) => Box::new(self.0.addresses.connect(host, *port).await?),
         };
         if !url.is_secure {
             return Ok(stream);

@@ -82,7 +82,7 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
         &folder.path.join("fixtures/peer"),
         &options.listen.peers,
     )?;
-    let client = PeerClient::new(&options.peer_security)?;
+    let client = PeerClient::new(&options.peer_security, member::AddressBook::open(&folder.path))?;
     let Beginning { mut file, rows } = begin(&options, folder.load(&options)?, &client).await?;
     // A start that fails here leaves no member behind, so that the next one can have other flags.
     let mut ports = Ports::open(&options, &raft_runtime)?;

@@ -12,6 +12,9 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 /// After this silence, the system asks whether the other host is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
+/// After this time, a new attempt to connect is quicker than the repetitions of TCP, whose pauses grow.
+const CONNECT_WAIT: Duration = Duration::from_millis(1500);
+
 /// A connection over TCP or a Unix socket, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
@@ -34,9 +37,9 @@ pub(crate) fn open_port(at: SocketAddr, is_shared: bool) -> io::Result<TcpListen
     open(at)
 }
 
-/// Connects to another member. Each call resolves the name anew.
-pub(crate) async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((host, port)).await?;
+/// Connects to the first of these addresses that answers.
+pub(super) async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let stream = tokio::time::timeout(CONNECT_WAIT, TcpStream::connect(addresses)).await??;
     set_tcp_options(&stream)?;
     // Requests that are unsent at the close must not arrive after a failure of the network.
     stream.set_zero_linger()?;

@@ -16,7 +16,7 @@ use super::line::Lines;
 use super::messages::{Report, Request};
 use super::options::Options;
 use super::roster::Roster;
-use crate::member::gate_entry;
+use crate::member::{AddressBook, gate_entry};
 
 /// The name of the cluster in Raft's protocol. The roster tells ensembles apart.
 pub(super) const DATACENTER: &str = "zookeeper";
@@ -29,6 +29,7 @@ const START_TIME: Duration = Duration::from_secs(3);
 pub(super) struct LocalServer {
     pub(super) options: Options,
     pub(super) folder: Folder,
+    pub(super) addresses: AddressBook,
     pub(super) disk: u64,
     /// The versions of the servers in the roster.
     pub(super) gate: watch::Sender<MemberList>,
@@ -50,6 +51,7 @@ impl LocalServer {
         let (folder, file) = Folder::open(&options)?;
         Ok(Self {
             options,
+            addresses: AddressBook::open(&folder.path),
             folder,
             disk: file.disk,
             gate: watch::Sender::new(versions(&file)),

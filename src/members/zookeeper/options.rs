@@ -23,6 +23,8 @@ pub struct Options {
     /// How many connections may wait at a port.
     pub backlog: i32,
     pub quorum_tls: Option<QuorumTls>,
+    /// How long a leader may be silent at least, if the file has `syncLimit`.
+    pub sync_limit: Option<std::time::Duration>,
     pub snapshot_every: u64,
     pub sync: replica::Sync,
     pub api: zookeeper_api::Options,

@@ -15,7 +15,7 @@ use super::error::MemberError;
 use super::line::{Endpoint, Line};
 use super::local::LocalServer;
 use super::messages::{Report, Reports, Request, receive, send};
-use crate::member::{Stream, connect};
+use crate::member::Stream;
 
 /// How long a server waits for the report of another.
 const REPORT_WAIT: Duration = Duration::from_secs(3);
@@ -58,17 +58,22 @@ impl LocalServer {
     }
 
     /// Tries all addresses of a server at once, and logs a failure.
-    async fn ask(&self, id: u64, line: &Line, request: &Request) -> Option<Answer> {
-        line.endpoints().next()?;
+    async fn ask(&self, id: u64, line: &Line, request: &Request) -> io::Result<Answer> {
+        line.endpoints().next().ok_or(ErrorKind::NotFound)?;
         let first =
             select_ok(line.endpoints().map(|endpoint| self.ask_at(id, endpoint, request).boxed()));
         let error = match timeout(REPORT_WAIT, first).await {
-            Ok(Ok((answer, _slower))) => return Some(answer),
+            Ok(Ok((answer, _slower))) => return Ok(answer),
             Ok(Err(error)) => error,
             Err(elapsed) => PeerError::Connection(elapsed.into()),
         };
         self.warn(&format!("cannot connect to server.{id}={line}: {error}"));
-        None
+        // Raft takes a refused connection for the end of that process.
+        Err(if let PeerError::Connection(error) = error {
+            error
+        } else {
+            ErrorKind::NotConnected.into()
+        })
     }
 
     async fn ask_at(
@@ -77,7 +82,7 @@ impl LocalServer {
         endpoint: &Endpoint,
         request: &Request,
     ) -> Result<Answer, PeerError> {
-        let stream = connect(&endpoint.host, endpoint.port).await?;
+        let stream = self.addresses.connect(&endpoint.host, endpoint.port).await?;
         let mut stream: Box<dyn Stream> = match &self.options.quorum_tls {
             Some(tls) => tls.connect(stream, &endpoint.host).await?,
             None => Box::new(stream),
@@ -94,13 +99,13 @@ impl LocalServer {
     }
 
     /// Raft itself checks that the other server has the expected folder.
-    async fn dial(self: Arc<Self>, id: Option<u64>) -> Option<Halves> {
-        if !*self.is_reachable.borrow() {
-            return None;
-        }
-        let (ensemble, line) = (self.ensemble()?, self.known_lines().remove(&id?)?);
-        let Answer { report, stream } = self.ask(id?, &line, &Request::Raft { ensemble }).await?;
-        (report.file.ensemble() == Some(ensemble)).then(|| access::halves(stream))
+    async fn dial(self: Arc<Self>, id: Option<u64>) -> io::Result<Halves> {
+        let id = id.filter(|_| *self.is_reachable.borrow()).ok_or(ErrorKind::NotConnected)?;
+        let known = self.ensemble().zip(self.known_lines().remove(&id));
+        let (ensemble, line) = known.ok_or(ErrorKind::NotConnected)?;
+        let Answer { report, stream } = self.ask(id, &line, &Request::Raft { ensemble }).await?;
+        let is_member = report.file.ensemble() == Some(ensemble);
+        Ok(is_member.then(|| access::halves(stream)).ok_or(ErrorKind::NotConnected)?)
     }
 }
 
@@ -115,8 +120,7 @@ impl fmt::Debug for RaftTransport {
 
 impl Encryption for RaftTransport {
     fn dial(&self, address: &str) -> Option<BoxFuture<'static, io::Result<Halves>>> {
-        let dialled = Arc::clone(&self.0).dial(address.parse().ok());
-        Some(async { dialled.await.ok_or_else(|| ErrorKind::NotConnected.into()) }.boxed())
+        Some(Arc::clone(&self.0).dial(address.parse().ok()).boxed())
     }
 
     /// Raft has no socket of its own.

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use super::error::MemberError;
 use super::line::Endpoint;
 use super::local::LocalServer;
-use crate::member::{open_port, resolve};
+use crate::member::open_port;
 
 /// How often a name is resolved before its port is open, and after that.
 const CLOSED_PAUSE: Duration = Duration::from_millis(500);
@@ -44,8 +44,10 @@ pub(super) async fn keep_open(
     }
     let mut open = BTreeSet::new();
     while open.len() < LATE_ENDPOINTS_MAX {
-        let (found, is_first) =
-            (BTreeSet::from_iter(resolve(&endpoint.host).await), open.is_empty());
+        let (found, is_first) = (
+            BTreeSet::from_iter(local.addresses.resolve(&endpoint.host).await.unwrap_or_default()),
+            open.is_empty(),
+        );
         for address in &found - &open {
             match listen(address) {
                 Ok(()) => open.extend([address]),

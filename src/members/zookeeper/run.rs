@@ -130,6 +130,7 @@ async fn serve_peers(peers: &PeerServer, runtime: &Handle) -> Result<(), MemberE
 
 /// What `zoo.cfg` can't set is as on an agent with the default configuration.
 fn replica_options(local: &Arc<LocalServer>, runtime: Handle) -> replica::Options {
+    let silence = local.options.sync_limit.unwrap_or_default().max(ELECTION.0);
     replica::Options {
         dir: local.folder.path.clone(),
         number: local.disk,
@@ -137,7 +138,7 @@ fn replica_options(local: &Arc<LocalServer>, runtime: Handle) -> replica::Option
         name: format!("server.{}", local.options.id),
         datacenter: DATACENTER.to_owned(),
         heartbeat: HEARTBEAT,
-        election: ELECTION,
+        election: (silence, silence + ELECTION.1.saturating_sub(ELECTION.0)),
         leader_hold: Duration::from_secs(7),
         wait_default: Duration::from_mins(1),
         wait_max: Duration::from_mins(1),

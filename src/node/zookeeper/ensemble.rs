@@ -1,14 +1,9 @@
 //! The servers of a cluster as the ensemble that ZooKeeper's clients see.
 
-use std::time::Duration;
-
 use acl::Resolver;
-use base::model::Space;
+use base::model::{ServerCondition, ServerStanding, Space};
 use server::replica::Replica;
 use zookeeper_api::{Ensemble, Mode};
-
-/// The leader counts a follower that has answered within this time.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The servers in Raft's membership.
 pub(super) struct ServerEnsemble {
@@ -26,14 +21,14 @@ fn short_id(number: u64) -> u64 {
     number & 0x7fff_ffff
 }
 
-/// The number of servers that follow this leader, and of the voters among them. Solr reports a broken ensemble
+/// The number of servers that follow this leader, and of the voters among them that have caught up. Solr reports a broken ensemble
 /// if a dead server is counted.
 pub fn count_followers(replica: &Replica) -> Option<(usize, usize)> {
-    let mut servers = replica.health_if_leader()?;
-    servers.retain(|server| {
-        !server.leader && server.last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
-    });
-    Some((servers.len(), servers.iter().filter(|server| server.voter).count()))
+    let mut servers = replica.conditions_if_leader()?.servers;
+    servers.retain(|server| !server.is_leader && server.standing != ServerStanding::Silent);
+    let is_synced =
+        |server: &&ServerCondition| server.is_voter && server.standing == ServerStanding::CaughtUp;
+    Some((servers.len(), servers.iter().filter(is_synced).count()))
 }
 
 impl Ensemble for ServerEnsemble {

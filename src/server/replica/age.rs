@@ -63,7 +63,9 @@ pub(super) async fn run_barriers(inner: Arc<Inner>, mut shutdown: Shutdown) {
     let barriers = async {
         loop {
             let (asked, leadership) = (time::now(), *inner.raft.leadership().borrow());
-            match inner.raft.read_barrier(limits::CONFIRM_PERIOD).await {
+            // A barrier may wait for the one before it, and each takes up to two round trips.
+            let limit = limits::CONFIRM_PERIOD + inner.raft.timeouts().round_trip * 4;
+            match inner.raft.read_barrier(limit).await {
                 Ok(()) => inner.barrier_passed(asked),
                 // The leader has confirmed the barrier, but this server lags behind.
                 Err(BarrierError::Timeout) => inner.unconfirmed.clear(),

@@ -7,7 +7,7 @@
 //! Only time in which clients could renew their sessions counts. The leader therefore calls
 //! [`Clock::beat`] as long as a majority of the servers follows it, and a gap between two beats
 //! counts only up to a limit. So a leader whose process was paused does not expire all sessions
-//! when it resumes.
+//! when it resumes. The clock also stands still while the log is stuck, as it is when all disks hang.
 
 use std::time::Duration;
 
@@ -39,12 +39,19 @@ struct Leading {
     since: Instant,
     /// The number of interruptions in this term that have ended.
     interruptions: u64,
+    /// Whether the clock stands still until the next beat.
+    is_halted: bool,
 }
 
 impl Leading {
     /// The time that has passed in this term.
     fn counted(&self) -> Duration {
-        self.counted.saturating_add(self.since.elapsed().min(GAP_MAX))
+        let gap_max = if self.is_halted { Duration::ZERO } else { GAP_MAX };
+        self.counted.saturating_add(self.since.elapsed().min(gap_max))
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.is_halted || self.since.elapsed() > INTERRUPTION
     }
 }
 
@@ -61,6 +68,7 @@ impl Clock {
                 counted: Duration::ZERO,
                 since: time::now(),
                 interruptions: 0,
+                is_halted: false,
             });
         }
     }
@@ -69,15 +77,32 @@ impl Clock {
     /// clock stops after [`GAP_MAX`].
     pub(super) fn beat(&self) {
         if let Some(leading) = self.leading.lock().as_mut() {
-            leading.interruptions += u64::from(leading.since.elapsed() > INTERRUPTION);
-            *leading = Leading { counted: leading.counted(), since: time::now(), ..*leading };
+            leading.interruptions += u64::from(leading.is_interrupted());
+            *leading = Leading {
+                counted: leading.counted(),
+                since: time::now(),
+                is_halted: false,
+                ..*leading
+            };
+        }
+    }
+
+    /// Stops the clock at once, until the next beat.
+    pub(super) fn halt(&self) {
+        if let Some(leading) = self.leading.lock().as_mut() {
+            *leading = Leading { counted: leading.counted(), is_halted: true, ..*leading };
         }
     }
 
     /// The number of interruptions in this term. `None` during one, and on a follower.
     pub(super) fn interruptions(&self) -> Option<u64> {
         let leading = (*self.leading.lock())?;
-        (leading.since.elapsed() <= INTERRUPTION).then_some(leading.interruptions)
+        (!leading.is_interrupted()).then_some(leading.interruptions)
+    }
+
+    /// The term in which the clock was started. `None` on a follower.
+    pub(super) fn term(&self) -> Option<u64> {
+        self.leading.lock().map(|leading| leading.term)
     }
 
     /// Stops the clock, because this server no longer leads.
@@ -108,6 +133,23 @@ mod tests {
         assert_eq!(clock.now(state), ClusterTime(3_000));
         clock.follow();
         assert_eq!(clock.now(state), state);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_halted_clock_stands_until_the_next_beat() {
+        let clock = Clock::default();
+        clock.lead(3, ClusterTime(1_000));
+        for _ in 0..2 {
+            tokio::time::advance(Duration::from_millis(250)).await;
+            clock.halt();
+        }
+        assert_eq!((clock.now(ClusterTime(0)), clock.interruptions()), (ClusterTime(1_250), None));
+        clock.beat();
+        tokio::time::advance(Duration::from_millis(250)).await;
+        assert_eq!(
+            (clock.now(ClusterTime(0)), clock.interruptions()),
+            (ClusterTime(1_500), Some(1))
+        );
     }
 
     /// A paused process must not expire every session when it resumes. The same applies to a leader

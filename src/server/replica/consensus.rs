@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raft::{NodeId, Peer};
+use raft::{NodeId, Peer, Timeouts};
 
 use super::handle::Replica;
 
@@ -34,11 +34,26 @@ impl Replica {
     /// The leader and the indexes. This is much cheaper than [`Replica::status`].
     pub fn consensus(&self) -> Consensus {
         let elected = self.inner.raft.leader().0;
-        let has_contact = self.inner.last_contact() <= self.inner.options.election.1;
+        let has_contact = self.inner.last_contact() <= self.inner.raft.timeouts().election.1;
         let leader = elected.filter(|_| has_contact && self.inner.has_leader());
         let status = self.inner.raft.status();
         let status = status.borrow();
         Consensus { elected, leader, committed: status.committed, applied: status.applied }
+    }
+
+    /// The present timeouts of Raft, and the measurements that they follow.
+    pub fn timeouts(&self) -> Timeouts {
+        self.inner.raft.timeouts()
+    }
+
+    /// How many elections in the last minute replaced a leader that had neither stopped nor handed over.
+    pub fn recent_elections(&self) -> usize {
+        self.inner.raft.recent_elections()
+    }
+
+    /// Whether this server has lost entries that it had acknowledged, and doesn't have them back yet.
+    pub fn is_refilling(&self) -> bool {
+        self.inner.raft.is_refilling()
     }
 
     /// The servers in Raft's membership, including the learners.

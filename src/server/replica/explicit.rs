@@ -87,7 +87,7 @@ impl ExplicitReplica {
         let inner = &self.replica.inner;
         if let Some(successor) = successor(inner) {
             let transfer = inner.raft.transfer_leadership(Some(successor));
-            let outcome = tokio::time::timeout(inner.options.election.0 / 2, transfer).await;
+            let outcome = tokio::time::timeout(inner.raft.timeouts().handover(), transfer).await;
             tracing::debug!(?outcome, "tried to transfer leadership");
         }
     }
@@ -107,8 +107,8 @@ impl ExplicitReplica {
         self.replica.inner.view.entry(key)
     }
 
-    /// Asks the leader about the servers until `is_enough` accepts the result, or an election timeout has
-    /// passed. Only new answers count, because a server that has died a moment ago would pass for alive.
+    /// Asks the leader about the servers until `is_enough` accepts the result, or the others count as
+    /// silent. Only new answers count, because a server that has died a moment ago would pass for alive.
     ///
     /// # Errors
     ///
@@ -140,7 +140,7 @@ impl ExplicitReplica {
                 answering: those(&answers),
                 caught_up: those(&|server| answers(server) && server.last_log >= status.committed),
             };
-            if is_enough(&found) || waited > inner.options.election.0 {
+            if is_enough(&found) || waited > inner.raft.timeouts().answer {
                 return Ok(found);
             }
             tokio::time::sleep(inner.options.heartbeat / 4).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::limits;
 use base::model::{
     Command, Consistency, Index, Member, MemberList, Query, Read, ReadOptions, Server,
-    ServerHealth, Session, SessionId, Unavailable, Written,
+    ServerConditions, ServerHealth, Session, SessionId, Unavailable, Written,
 };
 use client::{ClusterStatus, Digest};
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::links::LinkState;
 use super::machine::Replaced;
+use super::promises::Promises;
 use super::quorum::Unconfirmed;
 use super::renewals::Renewals;
 use super::shared::SharedReads;
@@ -55,6 +56,7 @@ pub(super) struct Inner {
     pub(super) replaced: Replaced,
     pub(super) clock: Clock,
     pub(super) renewals: Renewals,
+    pub(super) promises: Promises,
     pub(super) board: Board,
     pub(super) options: Options,
     pub(super) node: NodeId,
@@ -92,6 +94,7 @@ impl Replica {
             replaced,
             clock: Clock::default(),
             renewals: Renewals::default(),
+            promises: Promises::default(),
             board: Board::default(),
             options,
             node,
@@ -243,6 +246,20 @@ impl Replica {
     /// The health of all servers; `None` if this server does not lead. Sends no request.
     pub fn health_if_leader(&self) -> Option<Vec<ServerHealth>> {
         self.inner.raft.now().is_leader.then(|| autopilot::server_health(&self.inner))
+    }
+
+    /// Which servers the cluster can count on. All servers must have
+    /// [`Feature::SlowServers`](base::model::Feature::SlowServers).
+    pub(super) async fn conditions(&self) -> Result<ServerConditions, Unavailable> {
+        match self.inner.ask_leader(&LeaderRequest::Conditions).await? {
+            LeaderResponse::Conditions(conditions) => Ok(conditions),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Which servers the cluster can count on; `None` if this server does not lead. Sends no request.
+    pub fn conditions_if_leader(&self) -> Option<ServerConditions> {
+        self.inner.raft.leader().1.then(|| autopilot::server_conditions(&self.inner))
     }
 
     /// Waits until the leader that this server knows is no longer the same as at the time of the

@@ -8,19 +8,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::model::Command;
-use base::{codec, limits};
+use base::model::{ClusterTime, Command, SessionId};
+use base::{codec, limits, time};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::access::keep_identities;
 use super::autopilot;
 use super::handle::Inner;
 use super::leader_requests::LeaderResponse;
+use super::promises::{self, Holder};
 use super::space::keep_spaces;
 
 /// The pause between two rounds of each duty.
 pub(super) const ROUND: Duration = Duration::from_millis(250);
 /// Maximum number of expiries that are proposed in one round. The next round proposes the others.
 const EXPIRIES_A_ROUND: usize = 1024;
+/// The log is stuck if a command takes longer than this. On a slow disk, one may wait for two syncs.
+const STUCK_AFTER: Duration = Duration::from_millis(2500);
 
 /// Performs the duties whenever this server leads, until `shutdown`.
 pub(super) async fn run(inner: Arc<Inner>, has_autopilot: bool, mut shutdown: Shutdown) {
@@ -31,6 +36,7 @@ pub(super) async fn run(inner: Arc<Inner>, has_autopilot: bool, mut shutdown: Sh
             lead(&inner, has_autopilot).await;
             inner.clock.follow();
             inner.renewals.clear();
+            inner.promises.clear();
             inner.health.lock().clear();
         }
     };
@@ -55,14 +61,17 @@ async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
         tokio::time::sleep(inner.options.heartbeat).await;
     }
     failpoint!("lead.clock.before");
-    inner.clock.lead(term, inner.view.clock());
+    let began = inner.view.clock();
+    inner.clock.lead(term, began);
+    let timekeeper = Timekeeper { inner, began, waiting_since: Mutex::default() };
     tracing::info!(term, "this server leads");
     let mut leadership = inner.raft.leadership();
     let lost = leadership.wait_for(|now| !now.is_leader || now.term != term);
     // The duties run concurrently: a membership change may wait for a majority, and must not delay
     // the expiries in that time.
     tokio::select! {
-        () = keep_time(inner, term) => {}
+        () = timekeeper.run_clock(term) => {}
+        () = timekeeper.expire_and_tick() => {}
         () = autopilot::watch_servers(inner) => {}
         () = autopilot::keep_servers(inner), if has_autopilot => {}
         () = autopilot::keep_nodes(inner), if has_autopilot => {}
@@ -74,46 +83,80 @@ async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
     tracing::info!(term, "this server no longer leads");
 }
 
-/// Advances cluster time and proposes the expiries.
-async fn keep_time(inner: &Inner, term: u64) {
-    loop {
-        if inner.raft.confirmed_leader() == Some(term) {
-            inner.clock.beat();
-        }
-        expire(inner).await;
-        tick(inner).await;
-        tokio::time::sleep(ROUND).await;
-    }
+/// Advances cluster time and proposes the expiries, for one term.
+struct Timekeeper<'a> {
+    inner: &'a Inner,
+    /// The cluster time at which the term began.
+    began: ClusterTime,
+    /// Since when none of this duty's commands was applied.
+    waiting_since: Mutex<Option<Instant>>,
 }
 
-/// Proposes the expiries that are due, except for sessions with a pending renewal.
-async fn expire(inner: &Inner) {
-    let now = inner.clock.now(inner.view.clock());
-    for command in inner.view.due(now, EXPIRIES_A_ROUND) {
-        let renewed = match &command {
-            Command::SessionExpire { id, .. } => inner.renewals.is_pending(*id),
-            _ => false,
-        };
-        if renewed {
-            continue;
+impl Timekeeper<'_> {
+    async fn run_clock(&self, term: u64) {
+        loop {
+            if self.waiting_since.lock().is_some_and(|since| since.elapsed() > STUCK_AFTER) {
+                self.inner.clock.halt();
+            } else if self.inner.raft.confirmed_leader() == Some(term) {
+                self.inner.clock.beat();
+            }
+            tokio::time::sleep(ROUND).await;
         }
-        failpoint!("expiry.propose.before");
-        if !propose(inner, &command).await {
-            return;
-        }
-        failpoint!("expiry.propose.after");
     }
-}
 
-/// Proposes an empty command in two cases: a renewal must be replicated, or something in the store
-/// can expire and no other command has advanced the store's time for [`limits::TICK_INTERVAL`].
-async fn tick(inner: &Inner) {
-    let state = inner.view.clock();
-    let now = inner.clock.now(state);
-    let behind = Duration::from_millis(now.0.saturating_sub(state.0));
-    let waiting = inner.view.has_deadlines() && behind >= limits::TICK_INTERVAL;
-    if waiting || inner.renewals.due(now) {
-        propose(inner, &Command::Tick).await;
+    async fn expire_and_tick(&self) {
+        loop {
+            self.expire().await;
+            self.tick().await;
+            tokio::time::sleep(ROUND).await;
+        }
+    }
+
+    /// Proposes the expiries that are due.
+    async fn expire(&self) {
+        let now = self.inner.clock.now(self.inner.view.clock());
+        self.inner.promises.forget_before(now);
+        for command in self.inner.view.due(now, EXPIRIES_A_ROUND) {
+            if matches!(command, Command::SessionExpire { id, .. } if self.may_be_renewed(id, now))
+            {
+                continue;
+            }
+            failpoint!("expiry.propose.before");
+            if !self.propose(&command).await {
+                return;
+            }
+            failpoint!("expiry.propose.after");
+        }
+    }
+
+    /// Whether this leader or an earlier one may have confirmed a renewal that is not in the store.
+    fn may_be_renewed(&self, id: SessionId, now: ClusterTime) -> bool {
+        let life = self.inner.view.session(id).and_then(|session| promises::lease_life(&session));
+        let may_be_promised_before = life.is_some_and(|life| now < self.began.after(life));
+        may_be_promised_before
+            || self.inner.renewals.is_pending(id)
+            || self.inner.promises.protect(Holder::Session(id), now)
+    }
+
+    /// Proposes an empty command in three cases: a renewal must be replicated, the last command has failed, or
+    /// something in the store can expire and no command has advanced the store's time for [`limits::TICK_INTERVAL`].
+    async fn tick(&self) {
+        let Inner { view, clock, renewals, .. } = self.inner;
+        let state = view.clock();
+        let now = clock.now(state);
+        let behind = Duration::from_millis(now.0.saturating_sub(state.0));
+        let is_due = view.has_deadlines() && behind >= limits::TICK_INTERVAL;
+        let has_failed = self.waiting_since.lock().is_some();
+        if is_due || has_failed || renewals.due(now) {
+            self.propose(&Command::Tick).await;
+        }
+    }
+
+    async fn propose(&self, command: &Command) -> bool {
+        self.waiting_since.lock().get_or_insert_with(time::now);
+        let is_applied = propose(self.inner, command).await;
+        self.waiting_since.lock().take_if(|_| is_applied);
+        is_applied
     }
 }
 

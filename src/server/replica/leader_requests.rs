@@ -11,14 +11,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::model::{Command, Renewal, ServerHealth, Session, SessionId, Unavailable, Written};
-use base::{codec, time};
+use base::model::{
+    Command, Feature, Renewal, ServerConditions, ServerHealth, Session, SessionId, Unavailable,
+    Written,
+};
+use base::{codec, limits, time};
 use bytes::Bytes;
 use client::Posts;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::handle::Inner;
+use super::promises::{self, Holder};
 use super::{autopilot, renewals};
 
 /// A request of a server to the leader.
@@ -45,6 +49,10 @@ pub(super) enum LeaderRequest {
     Post(String, Bytes),
     /// Asks for the posts after this cursor.
     Posts(u64),
+    /// Asks for the conditions of all servers. This and the next one need [`Feature::SlowServers`].
+    Conditions,
+    /// Asks for a promise that these sessions of ZooKeeper last for another timeout.
+    KeepAlive(Vec<i64>),
 }
 
 /// The leader's answer.
@@ -54,7 +62,7 @@ pub(super) enum LeaderResponse {
     Written(Written),
     /// The renewed session; `None` if there is no such session.
     Renewed(Option<Arc<Session>>),
-    /// For `RemoveServer`, whether the server was a member; for `Transfer` and `Post`, always true; for
+    /// For `RemoveServer`, whether the server was a member; for `Transfer`, `Post` and `KeepAlive`, always true; for
     /// `Leave`, whether the server is still a member; for `Bootstrap`, whether the receiver agrees.
     Flag(bool),
     /// This server does not lead, and did nothing.
@@ -65,6 +73,8 @@ pub(super) enum LeaderResponse {
     Health(Vec<ServerHealth>),
     /// What is new on the board.
     Posts(Posts),
+    /// The conditions of all servers.
+    Conditions(ServerConditions),
 }
 
 impl LeaderResponse {
@@ -88,10 +98,14 @@ impl Inner {
             }
             _ if !self.raft.leader().1 => LeaderResponse::NotLeader,
             LeaderRequest::Write(command) => self.propose(command).await,
-            LeaderRequest::Renew(id) => self.renew_here(id).await,
+            LeaderRequest::Renew(id) => Box::pin(self.renew_here(id)).await,
             LeaderRequest::RemoveServer(id) => Box::pin(self.remove_here(&id)).await,
             LeaderRequest::Transfer(to) => Box::pin(self.transfer_here(to)).await,
             LeaderRequest::Health => LeaderResponse::Health(autopilot::server_health(self)),
+            LeaderRequest::Conditions => {
+                LeaderResponse::Conditions(autopilot::server_conditions(self))
+            }
+            LeaderRequest::KeepAlive(sessions) => Box::pin(self.keep_alive_here(sessions)).await,
             LeaderRequest::Post(host, content) => match self.board.post(host, content) {
                 Ok(()) => LeaderResponse::Flag(true),
                 Err(refusal) => LeaderResponse::Unavailable(refusal),
@@ -110,15 +124,11 @@ impl Inner {
     /// only keeps a new renewal in memory. If the leader dies, that renewal is lost, but the
     /// session still has at least one TTL left. In the second TTL, the leader replicates a renewal
     /// before it replies. The order in the log then decides whether the session was renewed or
-    /// expired first.
+    /// expired first. Each renewal of a lease is replicated too, but doesn't wait for slow disks (`promises`).
     async fn renew_here(&self, id: SessionId) -> LeaderResponse {
         failpoint!("renewal.take.before");
-        let term = self.raft.now().term;
-        let passed = self.raft.read_barrier(self.options.leader_hold).await;
-        let status = self.raft.now();
-        // The barrier also passes if another server has become the leader in the meantime. That
-        // leader would not have the renewal.
-        if passed.is_err() || !status.is_leader || status.term != term {
+        let term = self.clock.term();
+        if !self.still_leads().await {
             return LeaderResponse::NotLeader;
         }
         let Some(session) = self.view.session(id) else { return LeaderResponse::Renewed(None) };
@@ -130,10 +140,45 @@ impl Inner {
         }
         let renewals = vec![Renewal { id, at: now }];
         let tick = codec::to_bytes(&Command::Tick);
-        match self.propose_with(renewals, tick).await {
-            LeaderResponse::Written(_) => LeaderResponse::Renewed(self.view.session(id)),
-            other => other,
+        // Both branches may be dropped, because it does no harm if the renewal is applied after all.
+        tokio::select! {
+            biased;
+            response = self.propose_with(renewals, tick) => match response {
+                LeaderResponse::Written(_) => LeaderResponse::Renewed(self.view.session(id)),
+                other => other,
+            },
+            Some(session) = self.promise_later(id, term) => LeaderResponse::Renewed(Some(session)),
         }
+    }
+
+    /// Gives the log some time for the renewal of a lease, and then promises the renewal if that is possible.
+    /// `term` is that of the clock before the majority was asked.
+    async fn promise_later(&self, id: SessionId, term: Option<u64>) -> Option<Arc<Session>> {
+        tokio::time::sleep(limits::RENEWAL_PATIENCE).await;
+        let session = self.view.session(id)?;
+        let (life, deadline) = promises::lease_life(&session).zip(session.deadline)?;
+        let now = || self.clock.now(self.view.clock());
+        let is_promised = self.supports(Feature::SlowServers)
+            && self.promises.give(Holder::Session(id), deadline, life, now)
+            && self.has_led_since(term);
+        if is_promised {
+            self.renewals.add(&session, now());
+        }
+        is_promised.then_some(session)
+    }
+
+    /// Whether the clock has run all the time since it had `term`. A promise needs that: a clock that has stopped
+    /// shows the store's time, which may be earlier than an expiry in the log.
+    pub(super) fn has_led_since(&self, term: Option<u64>) -> bool {
+        term.is_some() && self.clock.term() == term
+    }
+
+    /// Whether a majority confirms that this server leads. That needs no disk.
+    pub(super) async fn still_leads(&self) -> bool {
+        let before = *self.raft.leadership().borrow();
+        let passed = self.raft.read_barrier(self.options.leader_hold).await;
+        // The barrier also passes if another server has become the leader in the meantime.
+        passed.is_ok() && before.is_leader && *self.raft.leadership().borrow() == before
     }
 
     /// Removes a server from Raft's membership. Only the leader calls this.
@@ -165,7 +210,7 @@ impl Inner {
     /// moment ago would pass for alive.
     async fn hear_voters(&self, leaving: NodeId) {
         let began = time::now();
-        while began.elapsed() <= self.options.election.0 {
+        while began.elapsed() <= self.raft.timeouts().answer {
             let (contacts, waited) = (self.raft.contacts(), began.elapsed());
             let is_heard = |voter: &NodeId| {
                 [self.node, leaving].contains(voter)
@@ -209,6 +254,8 @@ mod tests {
             LeaderRequest::Bootstrap(BTreeSet::new()),
             LeaderRequest::Post(String::new(), Bytes::new()),
             LeaderRequest::Posts(0),
+            LeaderRequest::Conditions,
+            LeaderRequest::KeepAlive(Vec::new()),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

@@ -33,6 +33,7 @@ mod leader_requests;
 mod links;
 mod machine;
 mod outages;
+mod promises;
 mod quorum;
 mod read;
 mod recover;
@@ -53,7 +54,7 @@ pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClie
 pub use consensus::Consensus;
 pub use explicit::{ExplicitReplica, Reachability, WantedServer};
 pub use handle::Replica;
-pub use raft::{Peer, Sync};
+pub use raft::{Peer, Sync, Timeouts};
 pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
 pub use server_client::ServerClient;
 pub use space::SpaceHandle;

@@ -1,5 +1,5 @@
-//! Logs lasting outages once a minute: on the leader each server that does not answer, and on the
-//! other servers the lack of a leader.
+//! Logs lasting outages once a minute: on the leader each server that does not answer, on the
+//! other servers the lack of a leader, and on each server a slow disk.
 //!
 //! Raft tries to reach a dead server several times a second, and openraft logs each attempt. Those
 //! lines are only shown at the level `debug`.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::time;
+use base::{limits, time};
 use raft::NodeId;
 use tokio::time::Instant;
 
@@ -27,6 +27,8 @@ const AGAIN_AFTER: Duration = Duration::from_mins(1);
 enum Missing {
     Leader,
     Server(NodeId),
+    /// Its own disk, in good time.
+    Disk,
 }
 
 #[derive(Debug)]
@@ -66,7 +68,9 @@ pub(super) async fn log_outages(inner: Arc<Inner>, mut shutdown: Shutdown) {
             () = tokio::time::sleep(ROUND) => {}
             () = shutdown.wait() => return,
         }
-        for (what, lasted) in outages.due(&missing(&inner), time::now()) {
+        let mut missing = missing(&inner);
+        missing.extend((inner.raft.timeouts().sync >= limits::SLOW_SYNC).then_some(Missing::Disk));
+        for (what, lasted) in outages.due(&missing, time::now()) {
             log(&inner, what, lasted.as_secs());
         }
     }
@@ -79,8 +83,9 @@ fn missing(inner: &Inner) -> BTreeSet<Missing> {
         return lacks_leader.then_some(Missing::Leader).into_iter().collect();
     }
     let contacts = inner.raft.contacts();
+    let silence_max = inner.raft.timeouts().answer;
     let is_silent = |node: &NodeId| {
-        *node != status.node && contacts.get(node).is_none_or(|age| *age > inner.options.election.0)
+        *node != status.node && contacts.get(node).is_none_or(|age| *age > silence_max)
     };
     status.peers.keys().copied().filter(is_silent).map(Missing::Server).collect()
 }
@@ -89,6 +94,10 @@ fn log(inner: &Inner, what: Missing, seconds: u64) {
     match what {
         Missing::Leader => {
             tracing::warn!(seconds, "this server reaches no leader that has a quorum");
+        }
+        Missing::Disk => {
+            let (sync, folder) = (inner.raft.timeouts().sync, inner.options.dir.display());
+            tracing::warn!(?sync, %folder, seconds, "the disk is slow; writes may have to wait for its syncs");
         }
         Missing::Server(node) => {
             let peer = inner.raft.now().peers.get(&node).cloned().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Whether the leader that Raft names still has a quorum.
 //!
-//! Raft names a leader until another one is elected, and without a quorum none is. A leader also
-//! goes on sending heartbeats to the servers that it still reaches, so their last contact says
+//! Raft names a leader until another one is elected, and without a quorum none is. A leader may also
+//! go on sending entries to the servers that it still reaches, so their last contact says
 //! nothing either. But a read barrier passes only if a majority answers the leader, and each server
 //! runs one a second (`age`). A leader that has confirmed none for a while is not reported.
 
@@ -42,10 +42,11 @@ impl Inner {
     /// Whether this server knows a leader that a majority has answered lately.
     pub(super) fn has_leader(&self) -> bool {
         let leadership = *self.raft.leadership().borrow();
-        // In this time, the other servers would have elected a new leader if they had a quorum.
-        let most = self.options.election.1 * 2;
+        let unconfirmed = self.unconfirmed.duration(leadership);
+        // In twice the election timeout, the other servers would have elected a new leader if they had a quorum.
         leadership.leader.is_some()
-            && (self.unconfirmed.duration(leadership) <= most
+            && (unconfirmed.is_zero()
+                || unconfirmed <= self.raft.timeouts().election.1 * 2
                 || self.raft.confirmed_leader().is_some())
     }
 }

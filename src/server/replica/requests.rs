@@ -43,6 +43,7 @@ impl Replica {
                 Response::Flag(true)
             }
             Request::Health => Response::Health(Box::pin(self.health()).await?),
+            Request::Conditions => Response::Conditions(Box::pin(self.conditions()).await?),
             Request::Digest => Response::Digest(self.digest().await),
             Request::Enrol(own) => {
                 Response::Enrolled(Box::new(Box::pin(self.inner.enrol_itself(&own)).await?))

@@ -68,7 +68,13 @@ impl ServerClient {
         request: &Request,
         limit: Duration,
     ) -> Result<Response, SendError> {
-        match self.caller().call(server, address, codec::to_bytes(request), limit).await {
+        let (caller, bytes) = (self.caller(), codec::to_bytes(request));
+        let answer = if request.is_repeatable() {
+            caller.call(server, address, bytes, limit).await
+        } else {
+            caller.call_patiently(server, address, bytes, limit).await
+        };
+        match answer {
             Ok(answer) => {
                 codec::decode_answer(&answer).map_err(|error| SendError::Unknown(error.to_string()))
             }

@@ -2,19 +2,24 @@
 
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use base::model::{
-    ClusterTime, Command, Reply, Space, SpaceOperation, SpaceRefusal, SpaceRow, Unavailable,
+    ClusterTime, Command, Feature, Reply, Space, SpaceOperation, SpaceRefusal, SpaceRow,
+    Unavailable,
 };
 use base::space::{Keyspaces, Machine, Pending, Progress, Replicated};
 use base::{codec, limits, time};
 use bytes::Bytes;
 use parking_lot::MappedRwLockReadGuard;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use zookeeper_tree::limits::SESSION_SLACK_MS;
 use zookeeper_tree::{Operation, Tree};
 
 use super::handle::{Inner, Replica};
 use super::leader::{ROUND, propose};
+use super::leader_requests::{LeaderRequest, LeaderResponse};
+use super::promises::Holder;
 use crate::store::Spaces;
 
 /// The permits for the writes of etcd's keyspaces. A part of the log's capacity stays free for Consul's
@@ -189,6 +194,19 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
         })
     }
 
+    fn keep_alive(&self, sessions: Vec<i64>) -> Pending<'_, ()> {
+        Box::pin(async {
+            let inner = &self.replica.inner;
+            if !inner.supports(Feature::SlowServers) {
+                return Err(Unavailable::NotApplied("a server runs an older version".to_owned()));
+            }
+            match inner.ask_leader(&LeaderRequest::KeepAlive(sessions)).await? {
+                LeaderResponse::Flag(_) => Ok(()),
+                other => Err(other.unexpected()),
+            }
+        })
+    }
+
     fn barrier(&self) -> Pending<'_, ()> {
         Box::pin(self.replica.inner.barrier())
     }
@@ -207,11 +225,11 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
             };
             // The barrier fetches the commit index.
             tokio::select! {
-                            biased;
-                            _ = progress.wait_for(|progress| progress.changes >= wanted) => Ok(()),
-            () = cut_off => Ok(()),
-                            passed = self.barrier() => passed,
-                        }
+                biased;
+                _ = progress.wait_for(|progress| progress.changes >= wanted) => Ok(()),
+                () = cut_off => Ok(()),
+                passed = self.barrier() => passed,
+            }
         })
     }
 
@@ -227,6 +245,54 @@ impl<M: Machine> Replicated<M> for SpaceHandle<M> {
         let inner = &self.replica.inner;
         inner.clock.now(inner.view.clock())
     }
+}
+
+impl Inner {
+    /// Promises that these sessions of ZooKeeper last for another timeout. Like a touch, this does nothing for a
+    /// session whose time is over.
+    pub(super) async fn keep_alive_here(&self, ids: Vec<i64>) -> LeaderResponse {
+        let term = self.clock.term();
+        if !self.still_leads().await {
+            return LeaderResponse::NotLeader;
+        }
+        let sessions: Vec<_> = {
+            let spaces = self.view.spaces();
+            let tree = spaces.machine::<Tree>();
+            ids.into_iter().filter_map(|id| Some((id, tree.session(id)?))).collect()
+        };
+        if !sessions.iter().all(|(_, session)| session.outlasts_an_election()) {
+            let why = "the next leader would not prolong one of the sessions".to_owned();
+            return LeaderResponse::Unavailable(Unavailable::NotApplied(why));
+        }
+        let state = self.view.clock();
+        for (id, session) in sessions {
+            let life = Duration::from_millis(u64::from(session.timeout_ms) + SESSION_SLACK_MS);
+            self.promises
+                .give(Holder::ZooKeeper(id), session.deadline, life, || self.clock.now(state));
+        }
+        if self.has_led_since(term) {
+            LeaderResponse::Flag(true)
+        } else {
+            LeaderResponse::NotLeader
+        }
+    }
+}
+
+/// Takes the sessions that have a promise out of an expiry of ZooKeeper. `None` if no others are left.
+fn without_promised(inner: &Inner, command: Command, now: ClusterTime) -> Option<Command> {
+    if let Command::Space {
+        space: Space::ZOOKEEPER,
+        version,
+        operation: SpaceOperation::Apply(bytes),
+    } = &command
+        && let Ok(Operation::Expire(mut ids)) = codec::decode(bytes)
+    {
+        ids.retain(|id| !inner.promises.protect(Holder::ZooKeeper(*id), now));
+        let operation =
+            (!ids.is_empty()).then(|| SpaceOperation::Apply(Operation::Expire(ids).encode()))?;
+        return Some(Command::Space { space: Space::ZOOKEEPER, version: *version, operation });
+    }
+    Some(command)
 }
 
 /// The leader's duty to propose what is due in the keyspaces. It has a loop of its own, so that the
@@ -247,7 +313,7 @@ pub(super) async fn keep_spaces(inner: &Inner) {
             });
         }
         let mut has_worked = false;
-        for command in due {
+        for command in due.into_iter().filter_map(|command| without_promised(inner, command, now)) {
             has_worked |= propose(inner, &command).await;
         }
         if !has_worked {

@@ -34,6 +34,11 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
+    /// Whether the next leader gives it its whole timeout again.
+    pub fn outlasts_an_election(&self) -> bool {
+        self.extensions < EXTENSIONS_MAX
+    }
+
     /// The deadline never moves back, because a touch from before an election may arrive after the extension.
     fn touched(self, now: ClusterTime) -> Self {
         let deadline =
@@ -148,7 +153,7 @@ impl Edit<'_> {
     pub(crate) fn resume(&mut self) {
         let earliest = ClusterTime(self.now.0.saturating_add(RECONNECT_MS));
         for (id, session) in self.tree.sessions().collect::<Vec<_>>() {
-            if session.extensions < EXTENSIONS_MAX {
+            if session.outlasts_an_election() {
                 let deadline = session.touched(self.now).deadline.max(earliest);
                 self.save_session(
                     id,

@@ -37,6 +37,7 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
             .filter(|length| *length > 0)
             .unwrap_or(BACKLOG),
         quorum_tls: values.is_on("sslQuorum")?.then(|| security::quorum_tls(values)).transpose()?,
+        sync_limit: sync_limit(values)?,
         snapshot_every: values.positive::<u32>("snapCount")?.into(),
         sync: if skips_sync { replica::Sync::Never } else { replica::Sync::Always },
         api: api(values, words)?,
@@ -111,6 +112,11 @@ fn endpoint(values: &Values, key: &str) -> Result<Option<Endpoint>, ConfigError>
             Ok(port.map(|port| Endpoint { host: host.unwrap_or(Endpoint::ANY).to_owned(), port }))
         }
     }
+}
+
+fn sync_limit(values: &Values) -> Result<Option<Duration>, ConfigError> {
+    let tick = Duration::from_millis(values.positive::<u32>("tickTime")?.into());
+    Ok(values.number::<u16>("syncLimit")?.map(|ticks| tick * ticks.into()))
 }
 
 fn api(values: &Values, words: WordOptions) -> Result<zookeeper_api::Options, ConfigError> {

@@ -41,7 +41,9 @@ const ROWS: &[Row] = &[
     row(Honoured, "dynamicConfigFile", "", "A file with the `server.N` lines. It is read at the start, and never written."),
     row(Honoured, "standaloneEnabled", "true", "Lets a single server run without a port for others."),
     row(Honoured, "quorumListenOnAllIPs", "false", "Listens for other servers on all addresses."),
-    row(Honoured, "tickTime", "3000", "The unit of the default timeouts of sessions, in milliseconds."),
+    row(Honoured, "tickTime", "3000", "The unit of `syncLimit` and of the default timeouts of sessions, in milliseconds."),
+    row(Honoured, "syncLimit", "", "For how many ticks a leader may be silent until it is replaced. Without it, that is about a second. \
+        A leader whose process has ended is replaced at once."),
     row(Honoured, "minSessionTimeout maxSessionTimeout", "", "The bounds of a session's timeout in milliseconds, by default 2 and 20 ticks."),
     row(Honoured, "maxClientCnxns", "60", "Maximum number of connections from one address, or 0 for any."),
     row(Honoured, "maxCnxns", "50000", "Maximum number of all connections, or 0 for any."),
@@ -95,8 +97,8 @@ const ROWS: &[Row] = &[
     row(Warned, "extendedTypesEnabled", "true", "Nodes with a time to live are always allowed."),
     row(Warned, "requireClientAuthScheme", "", "ZooKeeper does not read it either. Use `sessionRequireClientSASLAuth`."),
 
-    row(Needless, "initLimit syncLimit connectToLearnerMasterLimit electionAlg electionPortBindRetry cnxTimeout quorumCnxnTimeoutMs \
-        fastleader.* leader.* learner.* follower.* leaderConnectDelayDuringRetryMs tcpKeepAlive", "", "Raft has its own timing, and replaces a silent leader after about a second."),
+    row(Needless, "initLimit connectToLearnerMasterLimit electionAlg electionPortBindRetry cnxTimeout quorumCnxnTimeoutMs \
+        fastleader.* leader.* learner.* follower.* leaderConnectDelayDuringRetryMs tcpKeepAlive", "", "The timeouts follow the measured round trip, and a transfer may take any time while bytes move."),
     row(Needless, "peerType multiAddress.* version", "", "The `server.N` lines decide."),
     row(Needless, "observerMasterPort observerMaster.* observer.* syncEnabled", "", "Observers get the log from the leader, and store it."),
     row(Needless, "autopurge.* preAllocSize snapSizeLimitInKb txnLogSizeLimitInKb snapshot.* snapshotSizeFactor commitLogCount \

@@ -70,7 +70,7 @@ impl fmt::Display for Cause<'_> {
         match self {
             Self::QuorumAtRisk { answering, voters, missing } => write!(
                 f,
-                "only {answering} of {voters} servers answer, so one more failure stops all writes; missing: {}",
+                "only {answering} of {voters} servers answer and keep up, so one more failure stops all writes; missing: {}",
                 missing.join(", ")
             ),
             Self::HostSilent { host } => write!(f, "host {host} does not answer"),

@@ -43,6 +43,8 @@ pub(super) struct Facts<'a> {
     /// The hosts that have an identity, each with what gossip knows of it.
     pub members: &'a BTreeMap<String, Option<MemberStatus>>,
     pub servers: &'a [ServerHealth],
+    /// The servers that answer, but have not caught up.
+    pub lagging: &'a [String],
     pub server_nodes: &'a [Arc<Node>],
     pub datacenters: &'a [Datacenter],
     /// Seconds since 1970.
@@ -155,7 +157,7 @@ fn quorum(facts: Facts<'_>, search: &mut Search<'_>) {
     let voters = facts.servers.iter().filter(|server| server.voter);
     let missing: Vec<_> = voters
         .clone()
-        .filter(|server| is_silent(server))
+        .filter(|server| is_silent(server) || facts.lagging.contains(&server.name))
         .map(|server| server.name.as_str())
         .collect();
     let (count, there) = (voters.clone().count(), voters.count() - missing.len());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::model::MemberStatus;
+use base::model::{MemberStatus, ServerConditions, ServerStanding};
 use base::telemetry::LastProblem;
 use base::time;
 use client::{Client, Raw, StoreError, Stored, Watcher};
@@ -169,6 +169,7 @@ impl<'a> Term<'a> {
             state: &self.state,
             members: &statuses,
             servers: &servers,
+            lagging: &lagging(admin.client.server_conditions().await?),
             server_nodes,
             datacenters,
             now,
@@ -237,4 +238,15 @@ async fn deliver(client: Client, name: String) -> Option<Attempt> {
             _ => return Some(attempt),
         }
     }
+}
+
+/// The names of the servers that answer, but have not caught up.
+fn lagging(conditions: ServerConditions) -> Vec<String> {
+    let lags = |standing| matches!(standing, ServerStanding::Lagging | ServerStanding::Refilling);
+    conditions
+        .servers
+        .into_iter()
+        .filter(|server| lags(server.standing))
+        .map(|server| server.name)
+        .collect()
 }

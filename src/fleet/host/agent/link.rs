@@ -188,7 +188,7 @@ impl HostAgent {
         tokio::select! {
             () = lease.keep_alive(LEASE_TTL * 2, renewed) => Err(LeaseError::Ended.into()),
             never = self.follow(desired) => match never {},
-            failed = self.publish(&lease, host, observed) => failed,
+            failed = self.keep_publishing(&lease, host, observed) => failed,
         }
     }
 
@@ -214,12 +214,33 @@ impl HostAgent {
         Some(assignment)
     }
 
+    /// Publishes again after a write has failed. The lease goes on meanwhile, because its renewals need no disk.
+    async fn keep_publishing(
+        &self,
+        lease: &Lease,
+        host: Host,
+        observed: watch::Receiver<Observed>,
+    ) -> Result<Infallible, LinkError> {
+        let mut written = Some(host);
+        loop {
+            match self.publish(lease, written.take(), observed.clone()).await {
+                Err(
+                    LinkError::Unavailable(why) | LinkError::Store(StoreError::Unavailable(why)),
+                ) => {
+                    tracing::debug!(%why, "cannot report to the scheduler; trying again");
+                }
+                failed => return failed,
+            }
+            sleep(RETRY_PAUSE + time::jitter(RETRY_PAUSE, 1, time::random())).await;
+        }
+    }
+
     /// Writes what differs from the store. The host's record goes first, so that the leader knows of a
     /// volume when it learns of its container.
     async fn publish(
         &self,
         lease: &Lease,
-        mut host: Host,
+        mut written: Option<Host>,
         mut observed: watch::Receiver<Observed>,
     ) -> Result<Infallible, LinkError> {
         let (client, name) = (&self.client, &self.name);
@@ -233,7 +254,7 @@ impl HostAgent {
         loop {
             let Observed { host: found, statuses: wanted } = observed.borrow_and_update().clone();
             let (mut batch, found) = (Batch::default(), self.complete(found.unwrap_or_default()));
-            if found != host {
+            if written.as_ref() != Some(&found) {
                 batch.add(hosts.set(name, &found), 0);
             }
             if let Some(wanted) = wanted {
@@ -247,7 +268,7 @@ impl HostAgent {
                 }
                 stored = wanted;
             }
-            host = found;
+            let host = written.insert(found);
             for part in batch.parts {
                 client.transact(part).await?;
             }
@@ -262,7 +283,7 @@ impl HostAgent {
                 (live, hosts.get(name).await, statuses.list().await)
             {
                 let is_same = live.and_then(|live| live.lease()) == Some(lease.id())
-                    && record.is_some_and(|record| record.value == host);
+                    && record.is_some_and(|record| record.value == *host);
                 if !is_same {
                     return Err(LinkError::Differs);
                 }

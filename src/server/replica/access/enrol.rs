@@ -86,7 +86,7 @@ impl Inner {
             (self.access.registry.subscribe(), time::now() + ENROLMENT_WAIT);
         let is_news = |registry: &Registry| Some(registry.version(&request.id)) != request.known;
         loop {
-            if self.last_contact() > self.options.election.1 * 2 {
+            if self.last_contact() > self.raft.timeouts().election.1 * 2 {
                 return Err(Unavailable::NoLeader);
             }
             if time::now() >= until

@@ -93,7 +93,8 @@ async fn all_agree(inner: &Inner, asked: BTreeSet<NodeId>) -> bool {
         return false;
     }
     let request = codec::to_bytes(&LeaderRequest::Bootstrap(asked.clone()));
-    let limit = inner.options.election.0;
+    // A later answer would be of no use. The first request has to open its connection too.
+    let limit = limits::BOOTSTRAP_AGREEMENT_TIME / 2;
     let others = asked.iter().filter(|node| **node != inner.node);
     let answers = others.map(|node| inner.raft.call(*node, request.clone(), limit));
     let agrees = |answer: Result<Bytes, raft::CallError>| {

@@ -1,4 +1,7 @@
-//! Which servers are healthy, and since when (pure).
+//! Which servers the cluster can count on, which are healthy, and since when (pure).
+//!
+//! [`Observation::standing`] decides the first for `status`, the page, alerts, metrics and ZooKeeper's `mntr`.
+//! Autopilot's health asks for more: it also applies the operator's settings.
 //!
 //! The leader observes its servers four times a second. A healthy server becomes unhealthy only
 //! after two bad observations in a row, because a single late answer is often caused by the leader
@@ -7,9 +10,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::model::{Autopilot, MemberStatus};
+use base::model::{Autopilot, MemberStatus, ServerStanding};
 use raft::NodeId;
 use tokio::time::Instant;
+
+/// A server lags if it needs this much longer for a committed entry than its distance and its disk explain.
+const LAG_MAX: Duration = Duration::from_secs(3);
+/// A longer sync explains no lag, because the disk hangs.
+const SYNC_MAX: Duration = Duration::from_millis(1500);
 
 /// One observation of a server by the leader.
 #[derive(Clone, Copy, Debug)]
@@ -19,18 +27,45 @@ pub(super) struct Observation {
     /// How long ago the server last answered the leader; zero for the leader itself, `None` if the
     /// server has never answered.
     pub(super) contact: Option<Duration>,
-    /// How many log entries the server is behind.
+    /// How many committed entries the server lacks.
     pub(super) behind: u64,
+    /// How long it takes to store a committed entry; `None` if it has never caught up with this leader.
+    pub(super) lag: Option<Duration>,
+    pub(super) round_trip: Option<Duration>,
+    pub(super) sync: Option<Duration>,
+    pub(super) is_refilling: bool,
 }
 
 impl Observation {
-    /// Whether the server is alive, answers and keeps up. A healthy server answers once a
-    /// heartbeat, so one heartbeat is added to the allowed silence.
+    /// Whether the cluster can count on the server. It is silent after `silence_max` without an answer.
+    pub(super) fn standing(&self, silence_max: Duration) -> ServerStanding {
+        if self.contact.is_none_or(|age| age > silence_max) {
+            ServerStanding::Silent
+        } else if self.is_refilling {
+            ServerStanding::Refilling
+        } else if self.behind > 0 && !self.lags_at_most(LAG_MAX) {
+            ServerStanding::Lagging
+        } else {
+            ServerStanding::CaughtUp
+        }
+    }
+
+    /// Whether the server is alive, answers and keeps up. A healthy server answers once a heartbeat, and a lost
+    /// packet costs a round trip, so both are added to the allowed silence. The entries that are still on their
+    /// way to a distant server don't count against it.
     pub(super) fn is_healthy(&self, settings: &Autopilot, heartbeat: Duration) -> bool {
-        let most = Duration::from_millis(settings.last_contact_ms).saturating_add(heartbeat);
+        let delay = heartbeat + self.round_trip.unwrap_or_default();
+        let silence_max = Duration::from_millis(settings.last_contact_ms).saturating_add(delay);
         self.status == Some(MemberStatus::Alive)
-            && self.contact.is_some_and(|age| age <= most)
-            && self.behind <= settings.max_trailing_logs
+            && self.standing(silence_max) == ServerStanding::CaughtUp
+            && (self.behind <= settings.max_trailing_logs || self.lags_at_most(heartbeat))
+    }
+
+    /// Whether the lag is at most `extra` more than the time of two requests.
+    fn lags_at_most(&self, extra: Duration) -> bool {
+        let request =
+            self.round_trip.unwrap_or_default() + self.sync.unwrap_or_default().min(SYNC_MAX);
+        self.lag.is_some_and(|lag| lag <= request * 2 + extra)
     }
 }
 
@@ -99,13 +134,55 @@ mod tests {
 
     use super::*;
 
+    const ON_TIME: Observation = Observation {
+        status: Some(MemberStatus::Alive),
+        contact: Some(Duration::ZERO),
+        behind: 0,
+        lag: Some(Duration::ZERO),
+        round_trip: None,
+        sync: None,
+        is_refilling: false,
+    };
+
+    #[test]
+    fn only_a_server_that_has_caught_up_counts() {
+        use ServerStanding::{CaughtUp, Lagging, Refilling, Silent};
+        let millis = |millis| Some(Duration::from_millis(millis));
+        let busy = Observation { behind: 5_000, lag: millis(600), ..ON_TIME };
+        for (case, observation, standing, is_healthy) in [
+            ("idle", ON_TIME, CaughtUp, true),
+            ("busy and near", busy, CaughtUp, false),
+            ("busy and far", Observation { round_trip: millis(300), ..busy }, CaughtUp, true),
+            ("silent", Observation { contact: millis(2_001), ..ON_TIME }, Silent, false),
+            ("set back", Observation { is_refilling: true, ..ON_TIME }, Refilling, false),
+            ("new", Observation { behind: 9, lag: None, ..ON_TIME }, Lagging, false),
+            (
+                "stuck on one entry",
+                Observation { behind: 1, lag: millis(3_001), ..ON_TIME },
+                Lagging,
+                false,
+            ),
+            (
+                "its disk hangs",
+                Observation { lag: millis(9_000), sync: millis(9_000), ..busy },
+                Lagging,
+                false,
+            ),
+        ] {
+            assert_eq!(observation.standing(Duration::from_secs(2)), standing, "{case}");
+            let found = observation.is_healthy(&Autopilot::default(), Duration::from_millis(100));
+            assert_eq!(found, is_healthy, "{case}");
+        }
+    }
+
     #[test]
     fn a_server_is_healthy_while_it_is_alive_answers_and_keeps_up() {
         let beat = Duration::from_millis(100);
         let healthy = Observation {
-            status: Some(MemberStatus::Alive),
             contact: Some(Duration::from_millis(300)),
             behind: 250,
+            lag: Some(Duration::from_secs(1)),
+            ..ON_TIME
         };
         let settings = Autopilot::default();
         assert!(healthy.is_healthy(&settings, beat));

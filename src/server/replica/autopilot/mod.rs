@@ -34,6 +34,6 @@ pub(super) use bootstrap::{BootstrapPromise, bootstrap};
 pub(super) use catalog::keep_nodes;
 pub(super) use health::Health;
 pub(super) use servers::{
-    Leavers, bounded, has_heir, initial_settings, keep_servers, may_be_removed, server_health,
-    successor, watch_servers,
+    Leavers, bounded, has_heir, initial_settings, keep_servers, may_be_removed, server_conditions,
+    server_health, successor, watch_servers,
 };

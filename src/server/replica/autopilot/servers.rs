@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{Answer, Autopilot, Command, Feature, Index, Member, Query, ServerHealth};
+use base::model::{
+    Answer, Autopilot, Command, Feature, Index, Member, Query, ServerCondition, ServerConditions,
+    ServerHealth,
+};
 use base::{limits, time};
 use parking_lot::Mutex;
 use raft::{MembershipError, NodeId, Status};
@@ -153,7 +156,7 @@ fn with_view<T>(inner: &Inner, settled: bool, ask: impl FnOnce(&ClusterView<'_>)
         id: inner.view.cluster(),
         raft: &raft,
         contacts: &contacts,
-        silence_max: inner.options.election.0,
+        silence_max: inner.raft.timeouts().answer,
         members: &members,
         names: &names,
         settings: &settings,
@@ -166,21 +169,39 @@ fn with_view<T>(inner: &Inner, settled: bool, ask: impl FnOnce(&ClusterView<'_>)
 /// Records the health of each server.
 fn record_health(inner: &Inner, cluster: &ClusterView<'_>) {
     let healthy = |node: &NodeId| {
-        (*node, observe(cluster, *node).is_healthy(cluster.settings, inner.options.heartbeat))
+        (
+            *node,
+            observe(inner, cluster, *node).is_healthy(cluster.settings, inner.options.heartbeat),
+        )
     };
     let observed: BTreeMap<NodeId, bool> = cluster.raft.peers.keys().map(healthy).collect();
     let at = Moment { now: time::now(), wall: time::wall_seconds() };
     inner.health.lock().record(&observed, at);
 }
 
-fn observe(cluster: &ClusterView<'_>, node: NodeId) -> Observation {
-    let member = cluster.member(node);
-    let leads = node == cluster.raft.node;
+fn observe(inner: &Inner, cluster: &ClusterView<'_>, node: NodeId) -> Observation {
+    let status = cluster.member(node).map(|member| member.status);
+    if node == cluster.raft.node {
+        return Observation {
+            status,
+            contact: Some(Duration::ZERO),
+            behind: 0,
+            lag: Some(Duration::ZERO),
+            round_trip: None,
+            sync: Some(inner.raft.timeouts().sync),
+            is_refilling: false,
+        };
+    }
+    let follower = inner.raft.followers().remove(&node).unwrap_or_default();
     let matched = cluster.raft.matched.get(&node).copied().unwrap_or(0);
     Observation {
-        status: member.map(|member| member.status),
-        contact: if leads { Some(Duration::ZERO) } else { cluster.contacts.get(&node).copied() },
-        behind: if leads { 0 } else { cluster.raft.last_log.saturating_sub(matched) },
+        status,
+        contact: cluster.contacts.get(&node).copied(),
+        behind: cluster.raft.committed.saturating_sub(matched),
+        lag: follower.lag,
+        round_trip: follower.round_trip,
+        sync: follower.sync,
+        is_refilling: follower.is_refilling,
     }
 }
 
@@ -278,10 +299,32 @@ pub(in crate::replica) fn server_health(inner: &Inner) -> Vec<ServerHealth> {
     })
 }
 
+/// Which servers the cluster can count on. Only valid on the leader.
+pub(in crate::replica) fn server_conditions(inner: &Inner) -> ServerConditions {
+    let mut servers: Vec<ServerCondition> = with_view(inner, false, |cluster| {
+        let condition = |(node, peer): (&NodeId, &raft::Peer)| {
+            let observation = observe(inner, cluster, *node);
+            ServerCondition {
+                name: peer.name.clone(),
+                is_leader: *node == cluster.raft.node,
+                is_voter: cluster.raft.settled_voters.contains(node),
+                // An operator is told only of a silence that has lasted.
+                standing: observation.standing(cluster.silence_max * 2),
+                behind: observation.behind,
+                round_trip: observation.round_trip,
+                sync: observation.sync,
+            }
+        };
+        cluster.raft.peers.iter().map(condition).collect()
+    });
+    servers.sort_by(|one, two| one.name.cmp(&two.name));
+    ServerConditions { servers, recent_elections: inner.raft.recent_elections() }
+}
+
 fn health_of(inner: &Inner, cluster: &ClusterView<'_>, node: NodeId) -> ServerHealth {
     let peer = cluster.raft.peers.get(&node).cloned().unwrap_or_default();
     let leader = node == cluster.raft.node;
-    let observation = observe(cluster, node);
+    let observation = observe(inner, cluster, node);
     let healthy_now = observation.is_healthy(cluster.settings, inner.options.heartbeat);
     let observed = inner.health.lock().of(node);
     let (healthy, stable_since) = observed.unwrap_or((healthy_now, time::wall_seconds()));

@@ -6,19 +6,22 @@
 //! - A client trusts a reply for two thirds of its timeout. So a ping waits for its renewal unless the session is sure
 //!   to last that long. This rule also holds if the client never sees the end of its connection.
 //! - A connection ends when its renewal has waited for half of the timeout, or when the session is about to expire.
+//!
+//! If the disks are too slow for a renewal, the leader confirms it from memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base::limits::RENEWAL_PATIENCE;
 use base::space::Replicated;
 use base::time;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use zookeeper_tree::limits::SESSION_SLACK_MS;
 use zookeeper_tree::{Operation, Tree};
 
@@ -185,7 +188,17 @@ impl Renewals {
             .map(|(id, _)| *id)
             .collect();
         for ids in due.chunks(COMMAND_SESSIONS_MAX) {
-            if tree.write_urgently(Operation::Touch(ids.to_vec()).encode()).await.is_err() {
+            let from_memory = async {
+                sleep(RENEWAL_PATIENCE).await;
+                tree.keep_alive(ids.to_vec()).await
+            };
+            // It does no harm if the touch is applied after all.
+            let renewed = tokio::select! {
+                biased;
+                written = tree.write_urgently(Operation::Touch(ids.to_vec()).encode()) => written.map(drop),
+                Ok(()) = from_memory => Ok(()),
+            };
+            if renewed.is_err() {
                 return;
             }
             let (mut sessions, now) = (self.sessions.lock(), time::now());

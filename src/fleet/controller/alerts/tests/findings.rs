@@ -16,6 +16,7 @@ use crate::alerts::records::{Alert, Kind};
 struct Watch {
     members: BTreeMap<String, Option<MemberStatus>>,
     servers: Vec<ServerHealth>,
+    lagging: Vec<String>,
     nodes: Vec<std::sync::Arc<base::model::Node>>,
     open: Vec<Alert>,
 }
@@ -27,6 +28,7 @@ impl Watch {
             state,
             members: &self.members,
             servers: &self.servers,
+            lagging: &self.lagging,
             server_nodes: &self.nodes,
             datacenters: &[],
             now: 0,
@@ -125,6 +127,9 @@ fn servers_and_hosts_without_docker_are_watched_without_a_project() {
         let found = Watch { servers, ..Watch::default() }.look(&State::default());
         assert_eq!(found == "quorum_at_risk  6s", expected, "{silent} of {count}: {found}");
     }
+    let servers = (1..=3).map(|number| server(number, false)).collect();
+    let mut behind = Watch { servers, lagging: vec!["h3".to_owned()], ..Watch::default() };
+    assert_eq!(behind.look(&State::default()), "quorum_at_risk  6s");
     let statuses =
         [Some(MemberStatus::Alive), Some(MemberStatus::Failed), Some(MemberStatus::Left), None];
     let members = ["a", "b", "c", "d"].map(str::to_owned).into_iter().zip(statuses).collect();

@@ -1,0 +1,136 @@
+//! Answers the leader's heartbeats and the requests of candidates.
+
+use openraft::raft::{VoteRequest, VoteResponse};
+use tokio::time::Instant;
+
+use super::contacts::Contacts;
+use super::pre_vote::{Candidate, PreVote};
+use super::refill::Refill;
+use crate::options::NodeId;
+use crate::peer::{Heartbeat, HeartbeatAnswer};
+use crate::types::{self, Core, Types};
+use crate::wal::{LogPosition, VoteRecord, Wal};
+
+/// The vote of a node that has never voted.
+const NO_VOTE: VoteRecord = VoteRecord::for_nobody(0);
+
+/// This node as a voter.
+pub(crate) struct Voter {
+    node: NodeId,
+    wal: Wal,
+    contacts: Contacts,
+    refill: Refill,
+    pre_vote: PreVote,
+}
+
+impl Voter {
+    pub(crate) fn new(node: NodeId, wal: Wal, contacts: Contacts, refill: Refill) -> Voter {
+        Voter { node, wal, contacts, refill, pre_vote: PreVote::new(node) }
+    }
+
+    /// Whether this node lacks entries that it has once acknowledged.
+    pub(crate) fn is_refilling(&self) -> bool {
+        self.refill.goal().is_some()
+    }
+
+    /// Answers from memory.
+    pub(crate) fn heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatAnswer {
+        let vote = self.last_vote();
+        if heartbeat.vote.term >= vote.term {
+            self.refill.expect(heartbeat.acknowledged);
+            if heartbeat.is_leading {
+                self.contacts.heard(heartbeat.vote);
+            }
+        }
+        HeartbeatAnswer {
+            vote,
+            committed: self.wal.committed(),
+            sync: self.wal.sync_time(),
+            is_refilling: self.is_refilling(),
+        }
+    }
+
+    /// Says from memory whether this node would vote for the candidate.
+    pub(crate) fn pre_vote(&self, request: &VoteRequest<Types>) -> VoteResponse<Types> {
+        let candidate = candidate(request);
+        self.contacts.has_resigned(candidate.node, candidate.term);
+        let own = self.last_vote();
+        let is_free = candidate.term > own.term
+            || (candidate.term == own.term && candidate.node == own.node && !own.committed);
+        // While a vote is on its way to the disk, the election that it belongs to may still succeed.
+        let is_granted = is_free
+            && self.wal.is_vote_synced()
+            && self.admits(request)
+            && candidate.last >= self.last()
+            && self.reserve(candidate);
+        self.response(is_granted)
+    }
+
+    /// Lets openraft decide about the vote, and answers when that is on disk.
+    pub(crate) async fn vote(
+        &self,
+        core: &Core,
+        mut request: VoteRequest<Types>,
+    ) -> Result<VoteResponse<Types>, String> {
+        let Candidate { node, term, .. } = candidate(&request);
+        self.contacts.has_resigned(node, term);
+        let response = if self.admits(&request) {
+            // With this flag, openraft doesn't apply its own lease, which lasts for minutes.
+            request.leadership_transfer = true;
+            core.vote(request).await.map_err(|error| error.to_string())?
+        } else {
+            self.response(false)
+        };
+        self.wal.vote_synced().await;
+        if response.vote_granted {
+            self.contacts.voted();
+            #[cfg(feature = "sim")]
+            if let Some(world) = crate::sim::world() {
+                world.witness.votes(self.node, types::vote_record(&response.vote));
+            }
+        }
+        Ok(response)
+    }
+
+    /// Whether an election may take place, and the candidate has all entries that this node has lost.
+    fn admits(&self, request: &VoteRequest<Types>) -> bool {
+        let is_needed = request.leadership_transfer || self.contacts.working_leader().is_none();
+        is_needed && candidate(request).last >= self.refill.goal()
+    }
+
+    /// Whether this node's disk allows it to become a candidate.
+    pub(super) fn can_lead(&self) -> bool {
+        self.wal.is_vote_synced() && !self.is_refilling()
+    }
+
+    /// This node as a candidate for the next term.
+    pub(super) fn as_candidate(&self) -> Candidate {
+        Candidate { node: self.node, term: self.last_vote().term + 1, last: self.last() }
+    }
+
+    /// Gives this node's pre-vote to the candidate, unless another one has it.
+    pub(super) fn reserve(&self, candidate: Candidate) -> bool {
+        self.pre_vote.grant(candidate, Instant::now(), self.contacts.timeouts().pre_vote())
+    }
+
+    pub(super) fn withdraw(&self, candidate: Candidate) {
+        self.pre_vote.withdraw(candidate.node);
+    }
+
+    fn last_vote(&self) -> VoteRecord {
+        self.wal.vote().unwrap_or(NO_VOTE)
+    }
+
+    fn last(&self) -> Option<LogPosition> {
+        self.wal.ends().1
+    }
+
+    fn response(&self, is_granted: bool) -> VoteResponse<Types> {
+        VoteResponse::new(types::vote(self.last_vote()), self.last().map(types::log_id), is_granted)
+    }
+}
+
+fn candidate(request: &VoteRequest<Types>) -> Candidate {
+    let VoteRecord { term, node, .. } = types::vote_record(&request.vote);
+    Candidate { node, term, last: request.last_log_id.map(types::position) }
+}
