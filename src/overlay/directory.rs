@@ -283,15 +283,19 @@ impl Directory {
         self.remove_unused(&network, "").await
     }
 
+    /// The hosts that have containers in a network.
+    pub(super) async fn users(&self, network: &NetworkRecord) -> Result<Vec<String>> {
+        let uses =
+            |host: &HostRecord| host.blocks.iter().any(|block| block.network == network.number);
+        let hosts = self.hosts().await?.into_iter();
+        Ok(hosts.filter(|(_, host)| uses(host)).map(|(name, _)| name).collect())
+    }
+
     /// Removes a network unless a host other than `asking` has containers in it.
     pub(super) async fn remove_unused(&self, network: &NetworkRecord, asking: &str) -> Result<()> {
         let name = &network.name;
-        let uses =
-            |host: &HostRecord| host.blocks.iter().any(|block| block.network == network.number);
-        let mut hosts = self.hosts().await?;
-        hosts.retain(|(host, _)| host != asking);
-        let users: Vec<_> =
-            hosts.iter().filter(|(_, host)| uses(host)).map(|(name, _)| name.as_str()).collect();
+        let mut users = self.users(network).await?;
+        users.retain(|host| host != asking);
         if !users.is_empty() {
             let users = users.join(", ");
             return Err(refused(format!("network {name} has containers on {users}")));

@@ -14,6 +14,8 @@ use tokio::time::sleep;
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 /// How long hosts may need to report that a network is gone or has no containers.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The lease of a dead host ends after ten seconds, and later if there is an election meanwhile.
+const DEAD_HOST_PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The second bytes of the subnets in 172.16.0.0/12 that networks get, in this order. Many images admit only
@@ -133,27 +135,31 @@ pub(crate) async fn create_patiently(
     }
 }
 
-/// Removes the networks that the project has created. One that other containers use stays.
+/// Removes the networks that the project has created. One that other containers use stays. A host that has just
+/// died still counts as a user, so this waits longer for a silent one.
 pub(crate) async fn remove(
     directory: &Directory,
     project: &str,
     networks: &Networks,
-) -> Result<(), String> {
-    let until = time::now() + PATIENCE;
+) -> Result<(), DirectoryError> {
+    let began = time::now();
+    let mut patience = PATIENCE;
     loop {
         let mut is_in_use = false;
-        for found in directory.networks().await.map_err(|error| error.to_string())? {
+        for found in directory.networks().await? {
             let is_wanted = networks.get(&found.name).is_some_and(|network| !network.is_external);
             if !is_wanted || project_of(&found).as_deref() != Some(project) {
                 continue;
             }
+            if directory.has_silent_user(&found).await? {
+                patience = DEAD_HOST_PATIENCE;
+            }
             match directory.remove(&found.name).await {
-                Ok(()) => {}
                 Err(DirectoryError::Refused(_)) => is_in_use = true,
-                Err(error) => return Err(error.to_string()),
+                result => result?,
             }
         }
-        if !is_in_use || time::now() > until {
+        if !is_in_use || began.elapsed() > patience {
             return Ok(());
         }
         sleep(PAUSE).await;

@@ -24,8 +24,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::records::{host_in, silent_prefix};
+use crate::directory::{Directory, DirectoryError};
 use crate::host::Overlay;
-use crate::records::HostRecord;
+use crate::records::{HostRecord, NetworkRecord};
 
 /// The time between two probes of a host, and the limit for each.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -99,6 +100,20 @@ impl Silence {
             is_needed
         });
         observed.take(OBSERVED_MAX).collect()
+    }
+}
+
+impl Directory {
+    /// Whether a host that has containers in the network is reported as silent. If it has died, it stops
+    /// being a user when its lease ends.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn has_silent_user(&self, network: &NetworkRecord) -> Result<bool, DirectoryError> {
+        let reports = self.collection::<Raw>(&silent_prefix()).list().await?;
+        let users = self.users(network).await?;
+        Ok(reports.keys().any(|report| users.iter().any(|user| user == host_in(report))))
     }
 }
 

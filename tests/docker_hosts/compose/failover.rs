@@ -216,3 +216,20 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
     }
     chain.wait_for("compose down", seconds(60));
 }
+
+#[test]
+fn down_removes_a_network_whose_last_user_has_just_died() {
+    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
+    let [h1, h2] = hosts.all();
+    start_cluster(&[h1, h2], 1);
+    let file = "services: {a: {image: 'box:1', init: true, command: sleep 1000}}";
+    let app = Project::new(h1, "app", file);
+    app.shell("compose up -d");
+    h2.wait_for_network("app_default", seconds(30));
+    h2.run("docker run -d --network app_default box:1 sleep 1000");
+    let refused = h1.try_run("portolan network rm app_default");
+    assert!(refused.contains("h2"), "{refused:?}");
+    h2.power_off();
+    app.shell("compose down -t 0");
+    h1.wait_for_success("! docker network inspect app_default", seconds(30));
+}

@@ -114,7 +114,11 @@ impl Chores {
             let is_free =
                 |host: &Host| !wanted.keys().any(|network| host.local_networks.contains(network));
             if plan.has_ended {
-                let work = async move { networks::remove(&directory, &name, &wanted).await };
+                let work = async move {
+                    networks::remove(&directory, &name, &wanted)
+                        .await
+                        .map_err(|error| error.to_string())
+                };
                 needed.insert(Chore::RemoveNetworks(project.revision), work.boxed());
             } else if !project.is_ending && former.is_some_and(is_free) {
                 let preferences =
