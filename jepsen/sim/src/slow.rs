@@ -148,8 +148,12 @@ impl Steps<'_> {
         let options = LeaseOptions { purpose: "a stall", node: &node, ttl: LEASE_TTL };
         let lease = Lease::create(&Client::local(follower.clone()), options).await;
         let lease = lease.map_err(|error| format!("no lease: {error}"))?;
+        // In the store, half of the lease's time is over when the disks begin to hang.
+        sleep(LEASE_TTL).await;
+        put(&follower, "time", 1).await?;
         self.nemesis.slow_down();
-        for number in followers.iter().chain([&leader]) {
+        let all = [&followers[..], &[leader]].concat();
+        for number in &all {
             self.nemesis.stall_disk(*number);
         }
         let end = time::now() + STALL_TIME;
@@ -164,8 +168,15 @@ impl Steps<'_> {
                 .await
                 .map_err(|error| format!("a renewal while all disks hang: {error}"))?;
         }
-        self.nemesis.kill(leader).await;
+        // No renewal has reached a disk, so the next leader knows none.
+        for number in &all {
+            self.nemesis.kill(*number).await;
+        }
         self.nemesis.speed_up();
+        for number in &all {
+            self.nemesis.start(*number).await?;
+        }
+        let follower = self.replica(followers[0]);
         while exists(&follower, lease.id()).await != Ok(false) {
             if renewed.elapsed() > PATIENCE {
                 return Err("a lease that nobody renews does not end".to_owned());
@@ -178,7 +189,7 @@ impl Steps<'_> {
                 renewed.elapsed()
             ));
         }
-        self.nemesis.start(leader).await
+        Ok(())
     }
 
     /// A bare majority stores a write. Then its leader dies, and the disk of one more is set back. The others
