@@ -25,6 +25,9 @@ const SYNCS_MS: [u64; 4] = [0, 100, 250, 1000];
 const SERVERS: usize = 3;
 /// A cluster that takes longer than this for a start or a failover counts as failed.
 const PATIENCE: Duration = Duration::from_mins(2);
+/// So does one that takes longer than this for all steps.
+const RUN_TIME_MAX: Duration = Duration::from_mins(6);
+const ROW_DELAY: Duration = Duration::from_secs(5);
 /// After the loss of the leader, a new write begins this often.
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -40,6 +43,8 @@ struct Setting {
     system: System,
     round_trip_ms: u64,
     sync_ms: u64,
+    /// The time before the start.
+    delay: Duration,
     idle: Duration,
     losses: usize,
 }
@@ -54,7 +59,14 @@ struct Measured {
 #[test]
 fn slow_servers_keep_their_leader_and_replace_a_lost_one() {
     let (system, idle) = (System::Portolan, Duration::from_secs(5));
-    let short = Setting { system, round_trip_ms: 160, sync_ms: 250, idle, losses: 1 };
+    let short = Setting {
+        system,
+        round_trip_ms: 160,
+        sync_ms: 250,
+        delay: Duration::ZERO,
+        idle,
+        losses: 1,
+    };
     if is_benchmark() {
         return print_table(Setting { idle: Duration::from_mins(1), losses: 3, ..short });
     }
@@ -64,20 +76,21 @@ fn slow_servers_keep_their_leader_and_replace_a_lost_one() {
     assert_eq!(measured.idle_elections, 0);
 }
 
-/// The clusters of one row run at the same time, because they mostly wait.
+/// All clusters run at the same time, because they mostly wait. They start one after the other.
 fn print_table(common: Setting) {
+    let start = |(round_trip_ms, sync_ms), delay| {
+        let cells = [System::Portolan, System::Consul, System::Etcd].map(|system| {
+            let setting = Setting { system, round_trip_ms, sync_ms, delay, ..common };
+            std::thread::spawn(move || cell(measure(setting).expect("it has root")))
+        });
+        (round_trip_ms, sync_ms, cells)
+    };
+    let rows = ROUND_TRIPS_MS.into_iter().flat_map(|trip| SYNCS_MS.map(|sync| (trip, sync)));
+    let rows: Vec<_> = rows.zip(0..).map(|(row, number)| start(row, ROW_DELAY * number)).collect();
     println!("| round trip | sync | Portolan | Consul | etcd |\n|---|---|---|---|---|");
-    for round_trip_ms in ROUND_TRIPS_MS {
-        let start = |sync_ms| {
-            [System::Portolan, System::Consul, System::Etcd].map(|system| {
-                let setting = Setting { system, round_trip_ms, sync_ms, ..common };
-                std::thread::spawn(move || cell(measure(setting).expect("it has root")))
-            })
-        };
-        for (sync_ms, cells) in SYNCS_MS.into_iter().zip(SYNCS_MS.map(start)) {
-            let cells = cells.map(|cell| cell.join().unwrap()).join(" | ");
-            println!("| {round_trip_ms} ms | {sync_ms} ms | {cells} |");
-        }
+    for (round_trip_ms, sync_ms, cells) in rows {
+        let cells = cells.map(|cell| cell.join().unwrap()).join(" | ");
+        println!("| {round_trip_ms} ms | {sync_ms} ms | {cells} |");
     }
 }
 
@@ -91,7 +104,9 @@ fn cell(measured: Result<Measured, &str>) -> String {
 fn measure(setting: Setting) -> Option<Result<Measured, &'static str>> {
     let (sender, receiver) = sync_channel(1);
     on_network("slow_machines", 4, async move |network| {
-        sender.send(run(&network, setting).await).unwrap();
+        sleep(setting.delay).await;
+        let measured = timeout(RUN_TIME_MAX, run(&network, setting)).await;
+        sender.send(measured.unwrap_or(Err("unstable"))).unwrap();
     });
     receiver.try_recv().ok()
 }
