@@ -47,7 +47,9 @@ impl PreVote {
     pub(super) fn grant(&self, to: Candidate, now: Instant, lasts: Duration) -> bool {
         let mut granted = self.granted.lock();
         let is_taken = granted.is_some_and(|(holder, until)| {
-            let gives_way = holder.node == self.own && to.is_better_than(holder);
+            // A holder that can't win asks again and again, and must not keep out one that can.
+            let gives_way =
+                to.last > holder.last || (holder.node == self.own && to.is_better_than(holder));
             holder.node != to.node && holder.term >= to.term && now < until && !gives_way
         });
         if !is_taken {
@@ -102,5 +104,13 @@ mod tests {
             assert_eq!(pre_vote.grant(other, now, LASTS), gives_way, "{other:?}");
             assert_eq!(pre_vote.grant(own, now, LASTS), !gives_way, "{other:?}");
         }
+    }
+
+    #[test]
+    fn a_longer_log_takes_the_pre_vote_from_another_candidate() {
+        let (pre_vote, now) = (PreVote::new(2), Instant::now());
+        assert!(pre_vote.grant(candidate(3, 3, 22), now, LASTS));
+        assert!(pre_vote.grant(candidate(1, 3, 25), now, LASTS));
+        assert!(!pre_vote.grant(candidate(3, 3, 22), now, LASTS));
     }
 }
