@@ -308,7 +308,7 @@ pub(in crate::replica) fn server_conditions(inner: &Inner) -> ServerConditions {
                 name: peer.name.clone(),
                 is_leader: *node == cluster.raft.node,
                 is_voter: cluster.raft.settled_voters.contains(node),
-                // An operator is told only of a silence that has lasted.
+                // Only a silence that has lasted is reported to an operator.
                 standing: observation.standing(cluster.silence_max * 2),
                 behind: observation.behind,
                 round_trip: observation.round_trip,
