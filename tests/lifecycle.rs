@@ -53,6 +53,8 @@ async fn systemd_is_notified_of_each_state_change() {
     let role = Role::Client { join: vec![free_address()] };
     let agent = Agent::new("h1", free_address(), &role, &[]);
     let agent = agent.with_variable("NOTIFY_SOCKET", manager.path());
+    // So the signal for the reload arrives right after the first report.
+    let agent = agent.with_variable("FAILPOINTS", "start.ready.after=sleep(1000)".to_owned());
     let mut agent = agent.with_variable("WATCHDOG_USEC", "200000".to_owned());
     agent.start();
     manager.receives("FDSTORE=1").await;

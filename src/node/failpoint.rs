@@ -38,6 +38,7 @@ pub const POINTS: &[Point] = &[
     fails("restore.pointer.before_rename"),
     stops("restore.shown.before"),
     fails("restore.switch.before"),
+    stops("start.ready.after"),
     fails("store.apply.before"),
     fails("store.apply.before_persist"),
     stops("store.apply.before_wake"),

@@ -1,7 +1,9 @@
 //! Runs a node from the process's start to its exit code.
 
+use std::convert::Infallible;
 use std::io::Write as _;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use agent::{Scripts, raise_open_files_limit};
 use base::telemetry::{LogHandle, LogMonitor, LogOptions, LogRotation, init_logs};
@@ -17,8 +19,12 @@ use super::new_address::wait_for_new_address;
 use super::pid_file::PidFile;
 use super::reload::Reloading;
 use super::serve::Afterwards;
+use super::signals::Signals;
 use super::start::Node;
 use super::{NodeError, identity, keyring, options, secure, systemd};
+
+/// How long a start may go on after a signal to stop. A node that has started by then stops in the usual order.
+const START_GRACE: Duration = Duration::from_secs(3);
 
 /// Checks a configuration in the same way as a starting node, but starts nothing. As in Consul, checks
 /// may run programs, because the command line of the agent may allow this.
@@ -109,6 +115,8 @@ struct Start<'a> {
 
 async fn run_until_stopped(config: Config, start: Start<'_>) -> Result<Afterwards, NodeError> {
     let Start { args, is_configured_server, logs, monitor, raft_runtime } = start;
+    // A signal that isn't caught ends the process, so this comes before anything shows that the node runs.
+    let mut signals = Signals::new().map_err(NodeError::Runtime)?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
@@ -119,15 +127,33 @@ async fn run_until_stopped(config: Config, start: Start<'_>) -> Result<Afterward
     let data_dir = DataDir::create(&config)?;
     let _lock = FolderLock::take(data_dir.path())?;
     let local = LocalNode::load(config, data_dir.path(), raft_runtime)?;
-    wait_for_id(&local).await;
-    let node = Node::start(&local, definitions, monitor).await?;
+    tokio::select! {
+        biased;
+        () = wait_for_id(&local) => {}
+        () = signals.peek_stop() => return Ok(Afterwards::Exit),
+    }
+    let node = tokio::select! {
+        biased;
+        node = Node::start(&local, definitions, monitor) => node?,
+        never = end_stuck_start(&mut signals) => match never {},
+    };
     let pid_file = PidFile::write(local.config.pid_file.as_deref())?;
     systemd::report_ready();
+    support::failpoint!("start.ready.after");
     let new_address = Box::pin(wait_for_new_address(local.config.bind_addr, args));
     let new_role = local.identity.role_changed(is_configured_server);
-    let outcome = node.serve(&reloading, new_address, new_role).await;
+    let outcome = node.serve(signals, &reloading, new_address, new_role).await;
     drop(pid_file);
     outcome
+}
+
+/// Ends the process if it shall stop, but its start goes on for long. The data folder survives that like a crash.
+#[expect(clippy::exit, reason = "half a node can't be stopped in order")]
+async fn end_stuck_start(signals: &mut Signals) -> Infallible {
+    signals.peek_stop().await;
+    tokio::time::sleep(START_GRACE).await;
+    tracing::warn!("stopped before the start was complete");
+    std::process::exit(0)
 }
 
 /// Waits while another running agent has this node's id. This happens after a machine was cloned

@@ -47,11 +47,11 @@ impl Node {
     /// node could not continue, or has to start again because `new_address` has yielded one.
     pub(super) async fn serve(
         mut self,
+        mut signals: Signals,
         reloading: &Reloading<'_>,
         new_address: impl Future<Output = IpAddr>,
         new_role: impl Future<Output = ()>,
     ) -> Result<Afterwards, NodeError> {
-        let mut signals = Signals::new().map_err(|error| NodeError::Fault(error.to_string()))?;
         // The node stops after either branch, so a reload that is dropped doesn't matter.
         let end = tokio::select! {
             end = self.wait_for_end(&mut signals, reloading) => end,

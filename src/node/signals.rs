@@ -18,6 +18,8 @@ pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     reload: Signal,
+    /// The signal that [`Signals::peek_stop`] has seen.
+    peeked: Option<Received>,
 }
 
 impl Signals {
@@ -27,11 +29,23 @@ impl Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             reload: signal(SignalKind::hangup())?,
+            peeked: None,
         })
+    }
+
+    /// Waits for a signal that stops the process. [`Signals::next`] still returns all signals.
+    pub(super) async fn peek_stop(&mut self) {
+        self.peeked = Some(tokio::select! {
+            _ = self.terminate.recv() => Received::Terminate,
+            _ = self.interrupt.recv() => Received::Interrupt,
+        });
     }
 
     /// Waits for the next signal. No signal is lost if the future is dropped.
     pub async fn next(&mut self) -> Received {
+        if let Some(signal) = self.peeked.take() {
+            return signal;
+        }
         tokio::select! {
             _ = self.terminate.recv() => Received::Terminate,
             _ = self.interrupt.recv() => Received::Interrupt,
