@@ -97,6 +97,17 @@ pub(super) fn finish_retirements<'a>(
     services
 }
 
+/// Whether a container runs on because its successor has failed or waits for dependencies. No start may wait
+/// for its removal, because the successor may need just that start.
+pub(super) fn is_retirement_held_up<'a>(view: &PlanningView<'a>, placed: &Placed<'a>) -> bool {
+    let service = view.project.services.get(&placed.instance.service);
+    placed.instance.wanted == Wanted::Retire
+        && service.is_some_and(|service| {
+            !gate(view, service).is_open()
+                || view.successor(placed).and_then(why_not_ready).is_some()
+        })
+}
+
 pub(super) fn why_not_ready<'a>(successor: &Placed<'a>) -> Option<Failure<'a>> {
     let Placed { name, host, instance, report, .. } = *successor;
     let error =

@@ -11,6 +11,7 @@ use fleet_types::{
 };
 
 use super::gathering::Gathering;
+use super::removal::is_retirement_held_up;
 use crate::reasons::Failure;
 
 static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
@@ -193,7 +194,8 @@ impl<'a> PlanningView<'a> {
     pub(super) fn has_removals_on(&self, host: &str) -> bool {
         let hosts = self.hosts_with_removals.get_or_init(|| {
             let unwanted = self.staying.values().flatten().filter(|copy| !self.is_wanted(copy));
-            self.leaving.iter().chain(unwanted).map(|copy| copy.host).collect()
+            let leaving = self.leaving.iter().filter(|copy| !is_retirement_held_up(self, copy));
+            leaving.chain(unwanted).map(|copy| copy.host).collect()
         });
         hosts.contains(host)
     }

@@ -441,3 +441,22 @@ fn the_checker_refuses_what_must_never_happen() {
     let deleting = fleet_types::Assignment { delete_volumes: ["data".to_owned()].into(), ..stored };
     assert_eq!(rules(&[("h1", &deleting)]), ["a volume would be deleted without down -v"]);
 }
+
+#[test]
+fn a_database_starts_on_a_drained_host_although_its_client_waits_to_leave() {
+    let services = |version| {
+        json!({
+            "db": {"version": version, "placement": {"volumes": ["data"]}},
+            "web": {"version": version, "replicas": 3, "depends_on": {"db": {"condition": "healthy"}}},
+        })
+    };
+    let mut fleet = Fleet::new(3);
+    fleet.up(&services(1));
+    let host = fleet.hosts("db");
+    fleet.submit(&Fleet::deployment(&services(2)));
+    fleet.state.settings.entry(host.clone()).or_default().is_drained = true;
+    fleet.step();
+    fleet.up(&services(3));
+    assert!(!fleet.progress().is_busy, "{:?}", fleet.progress());
+    assert!(!fleet.hosts("web").contains(&host));
+}
