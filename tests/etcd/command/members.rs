@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::process::{LIMIT, Member, initial_cluster};
 use crate::etcd::harness::{Endpoint, Etcdctl, Release, three_servers};
-use crate::harness::until;
+use crate::harness::{Http, until};
 
 const JOIN: &str = "--initial-cluster-state=existing";
 
@@ -52,7 +52,12 @@ async fn a_cluster_grows_moves_and_loses_its_founder() {
     c.start(&[&three, JOIN]).is_ready().await;
     assert_eq!(at_c.ok(&["get", "key", "--consistency=s"]).await, "key\nkept");
     assert!(at_c.fails(&["put", "key", "lost"]).await.contains("not supported for learner"));
+    let probe = Http::new((c.address, 2379).into());
+    let reply = probe.get("/readyz").await;
+    assert!(reply.status == 503 && reply.text().contains("[-]non_learner"), "{}", reply.text());
     insist(&at_b, &["member", "promote", learner]).await;
+    let is_ready = || async { (probe.get("/readyz").await.status == 200).then_some(()) };
+    until("the new voter is ready", LIMIT, is_ready).await;
 
     assert_eq!(c.stop(Signal::TERM).await, Some(0));
     c.peer_url = format!("unix://{}", c.path("peer").display());

@@ -12,10 +12,11 @@ use crate::Etcd;
 use crate::unavailable::read_failed;
 
 /// The checks of `/readyz`. `/livez` has only the first.
-const CHECKS: [(&str, Check); 3] = [
+const CHECKS: [(&str, Check); 4] = [
     ("serializable_read", Check::SerializableRead),
     ("data_corruption", Check::DataCorruption),
     ("linearizable_read", Check::LinearizableRead),
+    ("non_learner", Check::NonLearner),
 ];
 
 #[derive(Clone, Copy)]
@@ -23,6 +24,7 @@ enum Check {
     SerializableRead,
     DataCorruption,
     LinearizableRead,
+    NonLearner,
 }
 
 /// The part of a URL after `?`.
@@ -43,8 +45,11 @@ impl Check {
             Self::DataCorruption if is_corrupt => {
                 Err(Status::data_loss("alarm activated: CORRUPT"))
             }
+            Self::NonLearner if etcd.cluster.is_learner() => {
+                Err(Status::unavailable("not supported for learner"))
+            }
             // Reading the alarms has shown that the local state can be read.
-            Self::DataCorruption | Self::SerializableRead => Ok(()),
+            Self::DataCorruption | Self::SerializableRead | Self::NonLearner => Ok(()),
             Self::LinearizableRead => {
                 let passed =
                     tokio::time::timeout(etcd.settings.request_timeout(), etcd.v3.barrier());
