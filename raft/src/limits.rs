@@ -123,9 +123,11 @@ pub(crate) const AGENT_SERVERS_MAX: usize = 64;
 /// Maximum length of an answer to an agent, in bytes. The archive of a backup can be this long.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 * MIB;
 
-/// An answer that is longer than this is sent in parts of this size, in bytes, so that other
-/// answers can be sent between the parts.
-pub(crate) const ANSWER_PART: usize = MIB;
+/// An answer with more bytes than this is sent in parts, so that other answers can be sent between them.
+pub(crate) const LONG_ANSWER: usize = MIB;
+
+/// The size of such a part in bytes. It takes a quarter of a second at 2 Mbit/s.
+pub(crate) const ANSWER_PART: usize = 64 * 1024;
 
 /// Maximum memory for all answers that a node sends in parts, in KiB: enough for two answers of the
 /// maximum length. The value is the number of permits of a semaphore, so one permit is 1 KiB.
@@ -198,7 +200,7 @@ const MIB: usize = 1024 * 1024;
 
 const _: () = assert!(ENTRY_BYTES_MAX + BATCH_BYTES + BATCH_ENTRIES * 64 < FRAME_BYTES_MAX);
 const _: () = assert!(SNAPSHOT_CHUNK < FRAME_BYTES_MAX);
-const _: () = assert!(ANSWER_PART < FRAME_BYTES_MAX);
+const _: () = assert!(LONG_ANSWER < FRAME_BYTES_MAX);
 const _: () = assert!(ANSWER_BYTES_MAX / 1024 <= ANSWERS_KIB);
 const _: () = assert!(PREWRITE_MARGIN < PREWRITE_BYTES);
 const _: () = assert!(ENTRY_BYTES_MAX / 1024 < PROPOSE_KIB);

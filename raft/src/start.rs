@@ -132,6 +132,7 @@ fn serve_peers(inner: &Inner, listener: Listener, reads: ReadIndex, inbound: Arc
         wal: inner.wal.clone(),
         voter: Arc::clone(&inner.voter),
         contacts: inner.contacts.clone(),
+        fault: inner.fault.clone(),
     };
     failpoint!("start.peers.before");
     inner.tasks.spawn_until_shutdown(server.run(listener, inner.tasks.clone()));

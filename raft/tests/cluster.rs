@@ -169,6 +169,58 @@ async fn a_follower_whose_disk_was_set_back_gets_its_entries_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_stops_if_the_others_have_lost_what_it_has_committed() {
+    let mut cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    let last = cluster.node(cluster.leader().await).now().last_log;
+    cluster.until(3, |status| status.applied >= last).await;
+    cluster.stop(3).await;
+    for _ in 0..30 {
+        cluster.put("lost", "1").await;
+    }
+    let old = cluster.node(cluster.leader().await).now();
+    let wiped = 3 - old.node;
+    cluster.stop(old.node).await;
+    cluster.stop(wiped).await;
+    std::fs::remove_dir_all(cluster.dir(wiped)).unwrap();
+    cluster.start(wiped).await;
+    cluster.start(3).await;
+    // Node 3 may have missed an election.
+    loop {
+        cluster.put("a", "2").await;
+        let leader = cluster.leader().await;
+        if cluster.node(leader).now().term > old.term {
+            break;
+        }
+        cluster.stop(leader).await;
+        cluster.start(leader).await;
+    }
+    cluster.start(old.node).await;
+    let mut fault = cluster.node(old.node).fault();
+    let fault = timeout(TIMEOUT, fault.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
+    assert!(fault.unwrap().contains("writes that the leader lacks"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_to_which_nobody_can_connect_hands_over() {
+    let cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    let leader = cluster.leader().await;
+    let deaf = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    for follower in (1..=3).filter(|id| *id != leader).map(|id| cluster.node(id)) {
+        follower.redirect(leader, Some(deaf.local_addr().unwrap().to_string()));
+        follower.reconnect();
+    }
+    let close_all = async { while deaf.accept().await.is_ok() {} };
+    tokio::select! {
+        () = close_all => panic!("the listener has failed"),
+        () = cluster.until(leader % 3 + 1, |status| status.leader.is_some_and(|new| new != leader)) => {}
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_minority_refuses_reads_and_writes() {
     let mut cluster = Cluster::new(3, |_| {}).await;
     cluster.put("a", "1").await;

@@ -147,7 +147,7 @@ impl Report {
                 versions.into_iter().map(|(version, hosts)| (version.to_owned(), owned(&hosts)));
             problems.push(warning(Cause::VersionsDiffer { versions: versions.collect() }));
         }
-        if self.servers().count() == 2 && !self.leader.is_empty() {
+        if self.servers().count() == 2 && self.voters().len() <= 2 && !self.leader.is_empty() {
             problems.push(warning(match self.voters().as_slice() {
                 [only] => Cause::OneVoter { name: (*only).to_owned() },
                 _ => Cause::TwoVoters,

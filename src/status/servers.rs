@@ -36,7 +36,9 @@ impl fmt::Display for ServerProblem {
                 write!(f, "server {name} ")?;
                 match standing {
                     ServerStanding::CaughtUp => f.write_str("has no vote yet"),
-                    ServerStanding::Silent => f.write_str("does not answer the leader"),
+                    ServerStanding::Silent => {
+                        f.write_str("does not answer the leader, or can't connect to it")
+                    }
                     ServerStanding::Lagging => write!(f, "is {behind} entries behind the leader"),
                     ServerStanding::Refilling => {
                         f.write_str("has lost data, as if its disk was set back, and gets it again")

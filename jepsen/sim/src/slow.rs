@@ -203,6 +203,8 @@ impl Steps<'_> {
         let forgetful = with_write[0];
         self.nemesis.kill(forgetful).await;
         self.nemesis.set_back(forgetful);
+        // By now the servers without the write ask for votes, and may be quicker than the leader.
+        sleep(Duration::from_secs(3)).await;
         self.nemesis.start(forgetful).await?;
         let replica = self.replica(forgetful);
         // The leader may refill it before its first heartbeat.

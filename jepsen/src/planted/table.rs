@@ -310,6 +310,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "a lease ends while its holder counts on it, so a singleton runs twice",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B42",
+        description: "a vote that takes longer than 200 ms is thrown away",
+        files: "raft/src/peer/client.rs",
+        symptom: "slow machines elect no leader",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B43",
+        description: "a server votes right after its start, before it can know that its disk was set back",
+        files: "raft/src/liveness/voter.rs",
+        symptom: "acknowledged write lost",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

@@ -11,12 +11,15 @@ use tokio::time::Instant;
 
 use super::timeouts::Timeouts;
 use crate::options::{NodeId, Options};
+use crate::peer::Reach;
 use crate::samples::Samples;
 use crate::types::{Metrics, StoredMembership};
 use crate::wal::{VoteRecord, Wal};
 
 /// For how long an election counts as recent.
 const RECENT: Duration = Duration::from_mins(1);
+/// After this many failed pings in a row, this node can't connect to its leader. It pings about once a second.
+const FAILED_PINGS_MAX: u32 = 4;
 
 /// The contacts of one node. Cheap to clone.
 #[derive(Clone)]
@@ -37,6 +40,9 @@ struct State {
     /// The newest membership, which may not be committed yet.
     membership: Arc<StoredMembership>,
     round_trips: BTreeMap<NodeId, Samples>,
+    /// The nodes to which the last ping could not be sent, and how often that has happened in a row while
+    /// their heartbeats arrived.
+    failed_pings: BTreeMap<NodeId, u32>,
     /// The longest of the round trips to voters.
     round_trip: Duration,
     /// The term in which this node leads.
@@ -99,6 +105,7 @@ impl Contacts {
             state.membership = Arc::clone(&metrics.membership_config);
             let members = metrics.membership_config.membership();
             state.round_trips.retain(|node, _| members.get_node(node).is_some());
+            state.failed_pings.retain(|node, _| members.get_node(node).is_some());
             state.support.answered.retain(|node, _| members.get_node(node).is_some());
             state.find_round_trip();
             state.find_majority(self.0.node);
@@ -115,7 +122,32 @@ impl Contacts {
     pub(crate) fn measured(&self, node: NodeId, round_trip: Duration) {
         let mut state = self.0.state.lock();
         state.round_trips.entry(node).or_default().add(round_trip);
+        state.failed_pings.remove(&node);
         state.find_round_trip();
+    }
+
+    /// Records that a ping could not be sent to `node`.
+    pub(crate) fn could_not_connect(&self, node: NodeId) {
+        let mut state = self.0.state.lock();
+        let is_heard = state.leader.is_some_and(|leader| {
+            leader.vote.node == node && leader.heard.elapsed() < self.0.heartbeat * 3
+        });
+        let failures = state.failed_pings.entry(node).or_default();
+        *failures = if is_heard { failures.saturating_add(1) } else { 0 };
+    }
+
+    /// To which nodes this follower can connect.
+    pub(super) fn reach(&self, leader: NodeId) -> Reach {
+        let state = self.0.state.lock();
+        let voters = || state.membership.voter_ids();
+        let reached = voters().filter(|voter| !state.failed_pings.contains_key(voter));
+        if state.failed_pings.get(&leader).is_none_or(|failures| *failures < FAILED_PINGS_MAX) {
+            Reach::Leader
+        } else if reached.count() * 2 > voters().count() {
+            Reach::OtherMajority
+        } else {
+            Reach::Minority
+        }
     }
 
     /// The usual round trip to `node`.

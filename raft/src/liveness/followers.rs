@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::contacts::Contacts;
+use super::handover::Other;
 use crate::options::NodeId;
-use crate::peer::HeartbeatAnswer;
+use crate::peer::{HeartbeatAnswer, Reach};
 use crate::types::{self, Metrics};
 use crate::wal::LogPosition;
 
@@ -21,13 +22,15 @@ pub struct Follower {
     pub round_trip: Option<Duration>,
     /// How long its disk takes for a sync. `None` if it has not reported that.
     pub sync: Option<Duration>,
-    /// How long it takes to store an entry after the entry is committed. `None` if it has never
+    /// How long it takes to store an entry that is committed, or is the next to be. `None` if it has never
     /// caught up with this leader.
     pub lag: Option<Duration>,
     /// When it last stored more entries.
     pub advanced: Option<Instant>,
     /// Whether it has lost entries that it had acknowledged, and doesn't have them back yet.
     pub is_refilling: bool,
+    /// Whether it can't connect to the leader, so that the requests of its clients fail.
+    pub is_cut_off: bool,
 }
 
 /// The followers of this node. Empty while it doesn't lead. Cheap to clone.
@@ -40,11 +43,12 @@ pub(crate) struct Followers {
 #[derive(Debug, Default)]
 struct Record {
     follower: Follower,
+    reach: Reach,
     /// The end of the part of its log that is known to be the same as the leader's.
     matched: Option<LogPosition>,
     /// The highest value that `matched` has had.
     acknowledged: Option<LogPosition>,
-    /// A committed index that the follower lacks, and since when.
+    /// An index that is due and that the follower lacks, and since when.
     goal: Option<(u64, Instant)>,
 }
 
@@ -58,9 +62,28 @@ impl Followers {
         let describe = |(node, record): (&NodeId, &Record)| {
             let round_trip = self.contacts.round_trip(*node);
             let is_refilling = record.follower.is_refilling || record.has_gone_back();
-            (*node, Follower { round_trip, is_refilling, ..record.follower })
+            let is_cut_off = record.reach != Reach::Leader;
+            (*node, Follower { round_trip, is_refilling, is_cut_off, ..record.follower })
         };
         self.records.lock().iter().map(describe).collect()
+    }
+
+    /// The other voters that are not silent.
+    pub(super) fn answering_voters(&self) -> Vec<Other> {
+        let mut answering = self.contacts.silences();
+        let silence_max = self.contacts.timeouts().answer;
+        answering.retain(|_, silence| *silence < silence_max);
+        let membership = self.contacts.membership();
+        let records = self.records.lock();
+        let describe = |node| {
+            let Record { follower, reach, matched, .. } = *records.get(&node)?;
+            Some(Other { node, matched: matched?.index, sync: follower.sync, reach })
+        };
+        membership
+            .voter_ids()
+            .filter(|node| answering.contains_key(node))
+            .filter_map(describe)
+            .collect()
     }
 
     /// Takes the progress of replication from openraft. Returns the last entry that each follower
@@ -68,11 +91,13 @@ impl Followers {
     pub(super) fn observe(&self, metrics: &Metrics) -> BTreeMap<NodeId, Option<LogPosition>> {
         let Some(replication) = &metrics.replication else { return BTreeMap::new() };
         let committed = metrics.local_committed.map_or(0, |committed| committed.index);
+        // If no follower can store the next entry, nothing more is committed, and all would seem to keep up.
+        let due = metrics.last_log_index.unwrap_or(0).min(committed + 1);
         let mut records = self.records.lock();
         records.retain(|node, _| replication.contains_key(node));
         for (node, matched) in replication.iter().filter(|(node, _)| **node != metrics.id) {
             let record = records.entry(*node).or_default();
-            record.observe(matched.map(types::position), committed, Instant::now());
+            record.observe(matched.map(types::position), due, Instant::now());
         }
         records.iter().map(|(node, record)| (*node, record.acknowledged)).collect()
     }
@@ -80,7 +105,8 @@ impl Followers {
     /// Stores what a follower reports about itself. Returns whether it has just begun to refill.
     pub(super) fn report(&self, node: NodeId, answer: &HeartbeatAnswer) -> bool {
         let mut records = self.records.lock();
-        let Some(Record { follower, .. }) = records.get_mut(&node) else { return false };
+        let Some(Record { follower, reach, .. }) = records.get_mut(&node) else { return false };
+        *reach = answer.reach;
         follower.sync = Some(answer.sync);
         let was_refilling = std::mem::replace(&mut follower.is_refilling, answer.is_refilling);
         answer.is_refilling && !was_refilling
@@ -96,7 +122,7 @@ impl Record {
         self.matched < self.acknowledged
     }
 
-    fn observe(&mut self, matched: Option<LogPosition>, committed: u64, now: Instant) {
+    fn observe(&mut self, matched: Option<LogPosition>, due: u64, now: Instant) {
         if matched > self.matched {
             self.follower.advanced = Some(now);
         }
@@ -105,7 +131,7 @@ impl Record {
         let has = |index| matched.is_some_and(|matched| matched.index >= index);
         let lag = &mut self.follower.lag;
         match self.goal {
-            _ if has(committed) => {
+            _ if has(due) => {
                 *lag = Some(Duration::ZERO);
                 self.goal = None;
             }
@@ -113,10 +139,10 @@ impl Record {
             // that is far behind would seem to keep up whenever it gets a new goal.
             Some((goal, since)) if has(goal) => {
                 *lag = Some(now - since);
-                self.goal = Some((committed, now));
+                self.goal = Some((due, now));
             }
             Some((_, since)) => *lag = lag.map(|lag| lag.max(now - since)),
-            None => self.goal = Some((committed, now)),
+            None => self.goal = Some((due, now)),
         }
     }
 }

@@ -14,10 +14,11 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::contacts::Contacts;
 use super::followers::Followers;
+use super::handover::{self, Own, Reason};
 use crate::options::NodeId;
 use crate::peer::{Heartbeat, Peers, Pong};
 use crate::status::Leadership;
-use crate::types::{self, Core};
+use crate::types::{self, Core, Metrics};
 use crate::wal::{VoteRecord, Wal};
 
 /// What needs no hurry is done once in this many heartbeats.
@@ -62,6 +63,7 @@ impl Heartbeats {
         let mut answers = FuturesUnordered::new();
         let mut has_appended = false;
         let mut given_up = None;
+        let mut applying = Applying { index: None, since: Instant::now() };
         loop {
             // Both branches are cancel safe: the requests stay in `answers`.
             tokio::select! {
@@ -79,7 +81,8 @@ impl Heartbeats {
                         let heartbeat = Heartbeat { vote, is_leading, acknowledged };
                         (node, self.peers.heartbeat(node, &heartbeat).await)
                     }));
-                    self.hand_over_if_needed(term).await;
+                    let apply_pause = applying.pause(&self.core.metrics().borrow_watched());
+                    self.hand_over_if_needed(term, apply_pause).await;
                     if self.contacts.is_given_up(term) {
                         self.step_down_if_late(term, *given_up.get_or_insert_with(Instant::now)).await;
                     }
@@ -135,18 +138,13 @@ impl Heartbeats {
         core_answered.lock().elapsed() < timeouts.heartbeat * SELDOM + timeouts.election.0 * 2
     }
 
-    /// A leader can work while its own disk hangs, because the others are a majority. But before its
-    /// queue for the disk is full, one of them has to take over.
-    async fn hand_over_if_needed(&self, term: u64) {
+    async fn hand_over_if_needed(&self, term: u64, apply_pause: Duration) {
         let trigger = self.core.trigger();
         let asked = if self.contacts.is_given_up(term) {
             // This only affects a leader that has removed itself. No later leader would call it.
             trigger.refresh_server_state(None, None).await
-        } else if self.wal.is_congested()
-            && let Some(successor) = self.successor()
-        {
-            let sync = self.wal.sync_time();
-            tracing::warn!(?sync, "the disk can't keep up with the other servers; handing over");
+        } else if let Some((successor, reason)) = self.successor(apply_pause) {
+            tracing::warn!(sync = ?self.wal.sync_time(), "{reason}; handing over");
             self.contacts.give_up(term);
             trigger.transfer_leader(successor).await
         } else {
@@ -172,13 +170,11 @@ impl Heartbeats {
         }
     }
 
-    /// The other voter with the longest log.
-    fn successor(&self) -> Option<NodeId> {
-        let metrics = self.core.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref()?;
-        let others = metrics.membership_config.voter_ids().filter(|voter| *voter != metrics.id);
-        others.max_by_key(|voter| replication.get(voter))
+    fn successor(&self, apply_pause: Duration) -> Option<(NodeId, Reason)> {
+        let own =
+            Own { is_congested: self.wal.is_congested(), sync: self.wal.sync_time(), apply_pause };
+        let voters = self.contacts.membership().voter_ids().count();
+        handover::successor(own, &self.followers.answering_voters(), voters)
     }
 
     async fn follow(&self, leader: Option<NodeId>) {
@@ -223,5 +219,21 @@ impl Heartbeats {
             leader.filter(|leader| is_regular || leader.heard.elapsed() > heartbeat * 3 / 2);
         due.extend(leader.map(|leader| leader.vote.node));
         due
+    }
+}
+
+/// The last applied entry, and since when the next one waits.
+struct Applying {
+    index: Option<u64>,
+    since: Instant,
+}
+
+impl Applying {
+    fn pause(&mut self, metrics: &Metrics) -> Duration {
+        let index = metrics.last_applied.map(|applied| applied.index);
+        if index != self.index || metrics.last_applied >= metrics.local_committed {
+            *self = Applying { index, since: Instant::now() };
+        }
+        self.since.elapsed()
     }
 }

@@ -9,6 +9,7 @@
 //! | `timeouts` | computes all timeouts from the options and the measurements |
 //! | `contacts` | remembers when the leader and the followers were last heard |
 //! | `heartbeats`, `followers` | sends the heartbeats, and tracks how well each follower keeps up |
+//! | `handover` | decides when a leader that is alive should give way |
 //! | `campaign` | collects pre-votes after a silence, and starts an election |
 //! | `voter`, `pre_vote` | answers candidates |
 //! | `refill` | remembers that this node has lost entries that it had acknowledged |
@@ -28,6 +29,7 @@
 mod campaign;
 mod contacts;
 mod followers;
+mod handover;
 mod heartbeats;
 mod pre_vote;
 mod refill;
@@ -39,6 +41,6 @@ pub(crate) use contacts::Contacts;
 pub use followers::Follower;
 pub(crate) use followers::Followers;
 pub(crate) use heartbeats::Heartbeats;
-pub(crate) use refill::Refill;
+pub(crate) use refill::{Refill, contradicts};
 pub use timeouts::Timeouts;
 pub(crate) use voter::Voter;

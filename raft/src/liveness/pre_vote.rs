@@ -33,8 +33,16 @@ impl Candidate {
 /// cause another election.
 pub(super) struct PreVote {
     own: NodeId,
-    /// The candidate, and the time until which it excludes others.
-    granted: Mutex<Option<(Candidate, Instant)>>,
+    granted: Mutex<Option<Grant>>,
+}
+
+#[derive(Clone, Copy)]
+struct Grant {
+    holder: Candidate,
+    /// When the holder first got it.
+    since: Instant,
+    /// It excludes other candidates until this time.
+    until: Instant,
 }
 
 impl PreVote {
@@ -46,21 +54,22 @@ impl PreVote {
     /// whether it was granted.
     pub(super) fn grant(&self, to: Candidate, now: Instant, lasts: Duration) -> bool {
         let mut granted = self.granted.lock();
-        let is_taken = granted.is_some_and(|(holder, until)| {
-            // A holder that can't win asks again and again, and must not keep out one that can.
+        let is_taken = granted.is_some_and(|Grant { holder, until, .. }| {
             let gives_way =
                 to.last > holder.last || (holder.node == self.own && to.is_better_than(holder));
             holder.node != to.node && holder.term >= to.term && now < until && !gives_way
         });
         if !is_taken {
-            *granted = Some((to, now + lasts));
+            // A holder that can't win asks again and again, and must not keep out one that can.
+            let since = granted.filter(|grant| grant.holder == to).map_or(now, |grant| grant.since);
+            *granted = Some(Grant { holder: to, since, until: now.min(since + lasts * 2) + lasts });
         }
         !is_taken
     }
 
     /// Withdraws the pre-vote if `node` has it.
     pub(super) fn withdraw(&self, node: NodeId) {
-        self.granted.lock().take_if(|(holder, _)| holder.node == node);
+        self.granted.lock().take_if(|grant| grant.holder.node == node);
     }
 }
 
@@ -104,6 +113,18 @@ mod tests {
             assert_eq!(pre_vote.grant(other, now, LASTS), gives_way, "{other:?}");
             assert_eq!(pre_vote.grant(own, now, LASTS), !gives_way, "{other:?}");
         }
+    }
+
+    #[test]
+    fn a_candidate_that_keeps_asking_does_not_keep_the_pre_vote() {
+        let pre_vote = PreVote::new(9);
+        let start = Instant::now();
+        let first_success = (0..20).find(|round| {
+            let now = start + LASTS / 2 * *round;
+            assert!(pre_vote.grant(candidate(1, 5, 7), now, LASTS));
+            pre_vote.grant(candidate(2, 5, 7), now, LASTS)
+        });
+        assert_eq!(first_success, Some(6));
     }
 
     #[test]

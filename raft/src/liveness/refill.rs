@@ -6,17 +6,20 @@
 //! it is no candidate, and votes only for candidates that have the entry. It keeps the position in a
 //! file, because the next leader wouldn't know it.
 //!
-//! Nobody can notice the loss if the node comes back after its leader has been replaced.
+//! After a start, the node waits a moment for that heartbeat before it votes (`voter`). Nobody can notice the loss
+//! if the leader is gone by then. Should a committed entry be lost that way, a node that has applied it stops
+//! ([`contradicts`]), because its state would differ from that of the others for ever.
 
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
+use openraft::raft::AppendEntriesRequest;
 use support::tasks::{Tasks, blocking};
 use tokio::sync::watch;
 
 use crate::codec;
 use crate::error::Fault;
-use crate::types::Position;
+use crate::types::{self, Position, Types};
 use crate::wal::{LogPosition, Wal, sync_dir};
 
 /// The name of the file in the node's folder.
@@ -76,6 +79,14 @@ impl Refill {
     fn last(&self) -> Option<LogPosition> {
         self.wal.ends().1.max(self.applied.borrow().applied)
     }
+}
+
+/// Whether a leader's log has an entry in the place of one that this node knows to be committed.
+pub(crate) fn contradicts(request: &AppendEntriesRequest<Types>, committed: LogPosition) -> bool {
+    let ids =
+        request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
+    let mut old = ids.map(types::position).take_while(|entry| entry.index <= committed.index);
+    old.any(|entry| entry.term > committed.term)
 }
 
 async fn keep_in_file(dir: PathBuf, mut lost: watch::Receiver<Option<LogPosition>>) {

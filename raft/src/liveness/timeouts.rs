@@ -57,6 +57,11 @@ impl Timeouts {
         self.election.0.saturating_sub(self.heartbeat * 2).max(self.election.0 / 2)
     }
 
+    /// How long a leader may need to connect to a node that has just started, and to send it a heartbeat.
+    pub(super) fn first_heartbeat(&self) -> Duration {
+        self.answer + self.round_trip * 5
+    }
+
     /// The silence after which a follower starts an election. `chance` is between 0 and 1.
     pub(super) fn silence(&self, chance: f64) -> Duration {
         self.election.0 + self.election.1.saturating_sub(self.election.0).mul_f64(chance)

@@ -1,9 +1,11 @@
 //! Answers the leader's heartbeats and the requests of candidates.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::time::Instant;
 
-use super::contacts::Contacts;
+use super::contacts::{Contacts, is_only_voter};
 use super::pre_vote::{Candidate, PreVote};
 use super::refill::Refill;
 use crate::options::NodeId;
@@ -21,11 +23,22 @@ pub(crate) struct Voter {
     contacts: Contacts,
     refill: Refill,
     pre_vote: PreVote,
+    started: Instant,
+    /// Whether a heartbeat has shown since the start what this node had acknowledged.
+    is_log_checked: AtomicBool,
 }
 
 impl Voter {
     pub(crate) fn new(node: NodeId, wal: Wal, contacts: Contacts, refill: Refill) -> Voter {
-        Voter { node, wal, contacts, refill, pre_vote: PreVote::new(node) }
+        Voter {
+            node,
+            wal,
+            contacts,
+            refill,
+            pre_vote: PreVote::new(node),
+            started: Instant::now(),
+            is_log_checked: AtomicBool::new(false),
+        }
     }
 
     /// Whether this node lacks entries that it has once acknowledged.
@@ -38,6 +51,7 @@ impl Voter {
         let vote = self.last_vote();
         if heartbeat.vote.term >= vote.term {
             self.refill.expect(heartbeat.acknowledged);
+            self.is_log_checked.store(true, Ordering::Relaxed);
             if heartbeat.is_leading {
                 self.contacts.heard(heartbeat.vote);
             }
@@ -47,6 +61,7 @@ impl Voter {
             committed: self.wal.committed(),
             sync: self.wal.sync_time(),
             is_refilling: self.is_refilling(),
+            reach: self.contacts.reach(heartbeat.vote.node),
         }
     }
 
@@ -94,13 +109,28 @@ impl Voter {
 
     /// Whether an election may take place, and the candidate has all entries that this node has lost.
     fn admits(&self, request: &VoteRequest<Types>) -> bool {
-        let is_needed = request.leadership_transfer || self.contacts.working_leader().is_none();
+        let is_needed = request.leadership_transfer || self.lacks_leader(candidate(request));
         is_needed && candidate(request).last >= self.refill.goal()
+    }
+
+    fn lacks_leader(&self, candidate: Candidate) -> bool {
+        self.contacts.working_leader().is_none() && !self.awaits_first_heartbeat(candidate)
+    }
+
+    /// After a start, this node takes part in no election until its leader has had the time to show whether
+    /// the disk was set back. The first election of a cluster needn't wait, because no log has a write yet.
+    fn awaits_first_heartbeat(&self, candidate: Candidate) -> bool {
+        candidate.last.is_some_and(|last| last.index > 0)
+            && !self.is_log_checked.load(Ordering::Relaxed)
+            && self.started.elapsed() < self.contacts.timeouts().first_heartbeat()
+            && !is_only_voter(&self.contacts.membership(), self.node)
     }
 
     /// Whether this node's disk allows it to become a candidate.
     pub(super) fn can_lead(&self) -> bool {
-        self.wal.is_vote_synced() && !self.is_refilling()
+        self.wal.is_vote_synced()
+            && !self.is_refilling()
+            && !self.awaits_first_heartbeat(self.as_candidate())
     }
 
     /// This node as a candidate for the next term.

@@ -15,7 +15,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::connection::{Connection, Receipts, send};
 use super::frame::{self, Frame, Kind, malformed};
 use crate::handle::Inbound;
-use crate::limits::{AGENT_PENDING, AGENTS_MAX, ANSWER_BYTES_MAX, ANSWER_PART, ANSWERS_KIB};
+use crate::limits::{
+    AGENT_PENDING, AGENTS_MAX, ANSWER_BYTES_MAX, ANSWER_PART, ANSWERS_KIB, LONG_ANSWER,
+};
 use crate::options::NodeId;
 
 /// The limits that all agents of a node share.
@@ -138,7 +140,7 @@ impl Requests {
         let Ok(body) = answer else { return };
         self.handles.remove(&seq);
         let out = &mut connection.out;
-        if body.len() <= ANSWER_PART {
+        if body.len() <= LONG_ANSWER {
             frame::put(out, Kind::Answer, seq, &body);
             return;
         }
@@ -158,10 +160,10 @@ impl Requests {
         room.map_err(|_full| "too many long answers are under way".to_owned())
     }
 
-    /// Queues the next parts of the long answers, as far as there is room in the connection's
-    /// buffer.
+    /// Queues the next parts of the long answers. It queues only a few, because all other answers wait behind
+    /// them, and a full buffer would stop the reading of requests.
     fn send_parts(&mut self, connection: &mut Connection) {
-        while connection.has_room() {
+        while connection.out.len() < ANSWER_PART {
             let Some(mut long) = self.long.pop_front() else { return };
             let part = long.left.split_to(long.left.len().min(ANSWER_PART));
             let last = long.left.is_empty();
@@ -194,6 +196,22 @@ mod tests {
         fn agent(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Bytes> {
             futures::future::pending().boxed()
         }
+    }
+
+    #[tokio::test]
+    async fn a_long_answer_leaves_room_for_short_ones() {
+        let (mut connection, _agent) = super::super::connection::tests::pair();
+        let mut requests = Requests {
+            from: 1,
+            inbound: Arc::new(NoAnswer),
+            long_answers: Agents::default().long_answers,
+            under_way: FuturesUnordered::new(),
+            handles: BTreeMap::new(),
+            long: VecDeque::new(),
+        };
+        requests.answered(&mut connection, 1, Ok(vec![0; 6_000_000].into()));
+        requests.send_parts(&mut connection);
+        assert!((1..250_000).contains(&connection.out.len()), "a second at 2 Mbit/s");
     }
 
     /// An agent's connection, and the future that serves this connection on the node.

@@ -343,7 +343,11 @@ impl Peers {
 
     async fn timed_ping(&self, node: NodeId, body: Bytes) -> Option<Bytes> {
         let sent = Instant::now();
-        let answer = self.request(node, Kind::Ping, body, PING_WAIT_MAX).await.ok()?;
+        let answer = self.request(node, Kind::Ping, body, PING_WAIT_MAX).await;
+        if let Err(CallError::NotSent(_)) = answer {
+            self.contacts().could_not_connect(node);
+        }
+        let answer = answer.ok()?;
         self.contacts().measured(node, sent.elapsed());
         Some(answer)
     }

@@ -89,6 +89,17 @@ pub(crate) struct HeartbeatAnswer {
     /// How long the follower's disk takes for a sync.
     pub(crate) sync: Duration,
     pub(crate) is_refilling: bool,
+    pub(crate) reach: Reach,
+}
+
+/// To which nodes a follower can open connections. It needs one to the leader for the requests of its clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Reach {
+    #[default]
+    Leader,
+    /// Not to the leader, but to enough voters to be elected.
+    OtherMajority,
+    Minority,
 }
 
 /// The answer to a ping.

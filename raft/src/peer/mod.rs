@@ -45,6 +45,6 @@ pub(crate) use agents::Agents;
 pub use caller::{Caller, CallerOptions};
 pub(crate) use client::{Identity, Peers};
 pub use listener::Listener;
-pub(crate) use messages::{Heartbeat, HeartbeatAnswer, Pong};
+pub(crate) use messages::{Heartbeat, HeartbeatAnswer, Pong, Reach};
 pub(crate) use server::Server;
 pub use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};

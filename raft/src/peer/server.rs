@@ -19,11 +19,12 @@ use super::frame::{self, Frame, Kind, malformed};
 use super::listener::{Incoming, Listener};
 use super::messages::{self, Hello, Purpose, SnapshotHead, TransferResponseBody};
 use crate::codec;
+use crate::error::set_fault;
 use crate::handle::{Admitted, Inbound};
 use crate::limits::{
     CONNECTIONS_MAX, CONTROL_PENDING, ENTRY_BYTES_MAX, SNAPSHOT_STALL, STREAM_PENDING,
 };
-use crate::liveness::{Contacts, Voter};
+use crate::liveness::{Contacts, Voter, contradicts};
 use crate::options::NodeId;
 use crate::read_index::ReadIndex;
 use crate::snapshot::SnapshotStore;
@@ -32,6 +33,9 @@ use crate::wal::Wal;
 
 /// Pause after a failed `accept`, for example because the process has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+const DIVERGED: &str = "this server has committed writes that the leader lacks, as if the disk of another server was \
+    set back. Recover the cluster from this server, or replace its data to give these writes up";
 
 type Snapshot =
     openraft::type_config::alias::SnapshotOf<Types, Arc<crate::snapshot::SnapshotFolder>>;
@@ -53,6 +57,7 @@ pub(crate) struct Server {
     pub(crate) wal: Wal,
     pub(crate) voter: Arc<Voter>,
     pub(crate) contacts: Contacts,
+    pub(crate) fault: tokio::sync::watch::Sender<Option<String>>,
 }
 
 impl Server {
@@ -252,6 +257,10 @@ impl Server {
     async fn append(self, body: Bytes) -> Result<Bytes, String> {
         failpoint!("append.receive.before");
         let request = messages::append_request(body).map_err(text)?;
+        if self.wal.committed().is_some_and(|committed| contradicts(&request, committed)) {
+            set_fault(&self.fault, DIVERGED.to_owned());
+            return Err(DIVERGED.to_owned());
+        }
         self.contacts.heard(types::vote_record(&request.vote));
         let response = self.core.append_entries(request).await.map_err(text)?;
         self.wal.vote_synced().await;

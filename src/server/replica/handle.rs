@@ -300,6 +300,7 @@ impl Replica {
 
     /// Transfers leadership and stops. Everything that was applied is then on disk.
     pub async fn stop(&self) {
+        self.inner.drain_agents().await;
         self.step_down().await;
         self.inner.raft.stop().await;
     }

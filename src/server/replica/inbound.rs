@@ -5,6 +5,7 @@
 //! decodes them, has `access` check the agents' requests, limits how many of these run at once, and
 //! encodes the answers.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use access::Presented;
@@ -23,6 +24,9 @@ use super::access::{Access, Sender, admit, admit_callback, without_tokens};
 use super::handle::{Inner, Replica};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::requests::STOPPING;
+
+/// How long a stopping server waits for the requests of agents at most.
+const DRAIN_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Answers the requests of other servers and of agents. Until the replica has started, other
 /// servers get the answer that this server does not lead. Agents get the answer that they should
@@ -111,6 +115,7 @@ impl Drop for AbortOnDrop {
 pub(super) struct AgentBounds {
     requests: Semaphore,
     backups: Semaphore,
+    is_draining: AtomicBool,
 }
 
 impl Default for AgentBounds {
@@ -118,6 +123,7 @@ impl Default for AgentBounds {
         Self {
             requests: Semaphore::new(limits::AGENT_REQUESTS_MAX),
             backups: Semaphore::new(limits::ARCHIVES_MAX),
+            is_draining: AtomicBool::new(false),
         }
     }
 }
@@ -129,13 +135,14 @@ async fn answer_agent(
     presented: Arc<Presented>,
     request: Bytes,
 ) -> Bytes {
+    let inner = inner.filter(|inner| !inner.agents.is_draining.load(Ordering::Relaxed));
     let response = match (inner, codec::decode::<Request>(&request)) {
         (Some(inner), Ok(request)) => match inner.answer_within_bounds(&presented, request).await {
             Ok(response) => response,
             Err(Unavailable::NotApplied(why)) if why == STOPPING => Response::Stopping,
             Err(unavailable) => Response::Unavailable(unavailable),
         },
-        // The replica has not started. As during a shutdown, the agent should try another server.
+        // The replica has not started, or is about to stop. The agent should try another server.
         (None, _) => Response::Stopping,
         (_, Err(error)) => {
             tracing::warn!(from, %error, "cannot decode a request of an agent");
@@ -146,6 +153,24 @@ async fn answer_agent(
 }
 
 impl Inner {
+    /// Sends the new requests of agents to other servers, and finishes those under way. A closed connection
+    /// would leave the outcome of their writes unknown.
+    pub(super) async fn drain_agents(&self) {
+        if self.raft.now().voters.len() < 2 {
+            return;
+        }
+        self.agents.is_draining.store(true, Ordering::Relaxed);
+        let timeouts = self.raft.timeouts();
+        let finished = async {
+            while self.agents.requests.available_permits() < limits::AGENT_REQUESTS_MAX {
+                tokio::time::sleep(timeouts.heartbeat / 10).await;
+            }
+            // The last answers leave, and requests that are on their way get their refusal.
+            tokio::time::sleep(timeouts.heartbeat + timeouts.round_trip).await;
+        };
+        drop(tokio::time::timeout(timeouts.handover().min(DRAIN_MAX), finished).await);
+    }
+
     /// Carries out an agent's request if the caller's rights and the limits in [`AgentBounds`] allow it.
     async fn answer_within_bounds(
         self: &Arc<Self>,

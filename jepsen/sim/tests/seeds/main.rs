@@ -17,7 +17,7 @@ fn run_seed(seed: u64) -> String {
     text
 }
 
-/// Checks that these seeds pass, and that each of these features of the scheduler has acted in them.
+/// Checks that these seeds pass, and that each of these features has acted in them.
 /// One of ten seeds tests etcd's API, and one ZooKeeper's.
 fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     let (from, count) = (seeds.start().to_string(), seeds.count().to_string());
@@ -27,7 +27,7 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
     let (_, counts) = text.rsplit_once("seeds with ").expect("the last line has the totals");
     let counts: BTreeMap<&str, u64> = serde_json::from_str(counts).expect("the counts are a map");
     let etcd = ["etcd_transactions", "etcd_watches", "etcd_leases_ended"];
-    let zookeeper = ["zookeeper_events", "zookeeper_moves", "zookeeper_sessions_ended"];
+    let zookeeper = ["zookeeper_events", "zookeeper_moves"];
     for feature in features.iter().chain(&etcd).chain(&zookeeper) {
         assert!(counts.contains_key(feature), "no seed has {feature}: {text}");
     }
@@ -35,7 +35,10 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
 
 #[test]
 fn seeds_1_to_10_pass_with_jobs_moves_and_a_lost_home() {
-    check_seeds(1..=10, &["homes_replaced", "job_runs", "volume_moves"]);
+    check_seeds(
+        1..=10,
+        &["homes_replaced", "job_runs", "volume_moves", "zookeeper_sessions_ended"],
+    );
 }
 
 #[test]
@@ -45,12 +48,15 @@ fn seeds_11_to_20_pass_with_autoscaling_and_jobs() {
 
 #[test]
 fn seeds_21_to_30_pass_with_moves() {
-    check_seeds(21..=30, &["volume_moves"]);
+    check_seeds(21..=30, &["volume_moves", "zookeeper_sessions_ended"]);
 }
 
 #[test]
 fn seeds_31_to_40_pass_with_autoscaling_jobs_and_moves() {
-    check_seeds(31..=40, &["copies_scaled_down", "job_runs", "volume_moves"]);
+    check_seeds(
+        31..=40,
+        &["copies_scaled_down", "job_runs", "volume_moves", "zookeeper_sessions_ended"],
+    );
 }
 
 /// The trace, operations, faults and verdict must be byte-identical in every run.

@@ -25,9 +25,9 @@ pub(super) struct Observation {
     /// The status that gossip reports.
     pub(super) status: Option<MemberStatus>,
     /// How long ago the server last answered the leader; zero for the leader itself, `None` if the
-    /// server has never answered.
+    /// server has never answered, or can't connect to the leader.
     pub(super) contact: Option<Duration>,
-    /// How many committed entries the server lacks.
+    /// How many entries the server lacks of those that are committed, and of the next one.
     pub(super) behind: u64,
     /// How long it takes to store a committed entry; `None` if it has never caught up with this leader.
     pub(super) lag: Option<Duration>,

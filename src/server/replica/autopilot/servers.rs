@@ -196,8 +196,8 @@ fn observe(inner: &Inner, cluster: &ClusterView<'_>, node: NodeId) -> Observatio
     let matched = cluster.raft.matched.get(&node).copied().unwrap_or(0);
     Observation {
         status,
-        contact: cluster.contacts.get(&node).copied(),
-        behind: cluster.raft.committed.saturating_sub(matched),
+        contact: cluster.contacts.get(&node).copied().filter(|_| !follower.is_cut_off),
+        behind: cluster.raft.last_log.min(cluster.raft.committed + 1).saturating_sub(matched),
         lag: follower.lag,
         round_trip: follower.round_trip,
         sync: follower.sync,
