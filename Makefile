@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test test-hosts bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: slow-machines datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: large-snapshot slow-machines datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -86,6 +86,9 @@ partition: build ## five servers in network namespaces, every cut three times
 slow-machines: build ## idle elections and failovers by round trip and sync time; Consul and etcd beside
 	.ci/peers
 	$(MEASURED) slow_machines::
+
+large-snapshot: build ## the time and the memory to save and restore a large store: MB
+	PORTOLAN_SNAPSHOT_MB=$${MB:-3000} $(MEASURED) large_snapshot::a_large
 
 datacenters: build ## three sites with delay, loss and NAT: remote reads, failovers, and local reads while a link is cut
 	$(MEASURED) datacenters::distance::

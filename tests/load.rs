@@ -389,15 +389,6 @@ async fn a_burst_is_resolved_at_once_and_wakes_only_its_readers() {
     }
 }
 
-/// Returns the resident memory of an agent, in bytes.
-fn resident(agent: &Agent) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", agent.pid()));
-    let status = status.expect("the process exists");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<usize>().ok());
-    kib.expect("the status has VmRSS") * 1024
-}
-
 /// Counts the open file descriptors of an agent.
 fn files(agent: &Agent) -> usize {
     let files = std::fs::read_dir(format!("/proc/{}/fd", agent.pid()));
@@ -455,9 +446,9 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
         http.put_ok("/v1/catalog/register", &body).await;
     }
     waiting(&http, real).await;
-    let before = resident(agent);
+    let before = agent.memory("VmRSS").expect("it runs");
     let streams = start_idle_reads(&http, reads, real).await;
-    let first = resident(agent).saturating_sub(before) / reads;
+    let first = agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads;
     if real {
         return (first, 0);
     }
@@ -473,12 +464,15 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
     };
     let ((), took) = until("the disconnected clients are released", LIMIT, none).await;
     report_time(&format!("all {reads} reads were released"), took, GONE_LIMIT);
-    println!("{} bytes each stay allocated", resident(agent).saturating_sub(before) / reads);
+    println!(
+        "{} bytes each stay allocated",
+        agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads
+    );
     // A memory leak would grow with each round.
     let mut again = first;
     for _ in 0..3 {
         let streams = start_idle_reads(&http, reads, real).await;
-        again = resident(agent).saturating_sub(before) / reads;
+        again = agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads;
         drop(streams);
         until("the disconnected clients are released", LIMIT, none).await;
     }

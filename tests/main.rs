@@ -55,6 +55,8 @@ mod import;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]
+mod large_snapshot;
+#[cfg(test)]
 mod lifecycle;
 #[cfg(test)]
 mod listen;

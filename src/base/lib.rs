@@ -4,6 +4,7 @@
 
 pub mod admin_socket;
 pub mod atomic_file;
+pub mod capacity;
 pub mod config_error;
 pub mod container_naming;
 pub mod encoding;

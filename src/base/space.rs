@@ -117,10 +117,10 @@ pub trait Keyspaces: Sync {
     fn keyspace<M: Machine>(&self) -> impl Replicated<M>;
 
     /// Replaces a keyspace with these rows, at once or not at all. They must be in the order of their names. Without
-    /// `overwrite`, a keyspace that has data is refused.
+    /// `overwrite`, a keyspace that has data is refused. An error among the rows ends the restore.
     fn restore_keyspace<M: Machine>(
         &self,
-        rows: impl Iterator<Item = SpaceRow> + Send,
+        rows: impl Iterator<Item = Result<SpaceRow, Unavailable>> + Send,
         overwrite: bool,
     ) -> impl Future<Output = Result<Result<(), SpaceRefusal>, Unavailable>> + Send;
 }

@@ -36,7 +36,7 @@ impl ThisServer for Server {
         self.replica.admitted_hosts()
     }
 
-    fn archive(&self) -> Vec<u8> {
+    fn archive(&self) -> snapshot::Packer {
         let (status, (backup, index)) = (self.replica.status(), self.replica.full_backup());
         let peers = Peers {
             servers: status.servers,
@@ -44,7 +44,7 @@ impl ThisServer for Server {
             index: index.0,
             seconds: base::time::wall_seconds(),
         };
-        snapshot::pack(&backup, SavedSpace::all(&self.replica, || ()), &peers, || ())
+        snapshot::pack(backup, SavedSpace::all(&self.replica, || ()), &peers, || ())
     }
 
     fn secret(&self) -> String {

@@ -1,8 +1,11 @@
 //! Reads the archive of a snapshot in one pass, and checks its checksums.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
+use std::ops::Range;
 
+use base::model::Unavailable;
 use flate2::bufread::GzDecoder;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -51,6 +54,9 @@ pub enum ArchiveError {
         /// The maximum length, in bytes.
         max: usize,
     },
+    /// The state and the keyspaces together are too long.
+    #[error("the snapshot has too much data")]
+    TooMuchData,
     /// The state was saved by another program.
     #[error("snapshot was saved by neither Portolan nor Consul")]
     Foreign,
@@ -60,6 +66,26 @@ pub enum ArchiveError {
     /// The state was saved by Portolan, but it is damaged.
     #[error("snapshot's state: {0}")]
     State(String),
+    /// The restore would fill the memory.
+    #[error("this host has too little free memory for the snapshot beside the present data")]
+    NoMemory,
+}
+
+impl From<io::Error> for ArchiveError {
+    /// Converts an error from the content of a file.
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::OutOfMemory => Self::NoMemory,
+            io::ErrorKind::UnexpectedEof => Self::State("cut short".to_owned()),
+            _ => Self::State(error.to_string()),
+        }
+    }
+}
+
+impl From<ArchiveError> for Unavailable {
+    fn from(error: ArchiveError) -> Self {
+        Self::NotApplied(error.to_string())
+    }
 }
 
 /// The content of `meta.json`.
@@ -81,8 +107,8 @@ pub struct Meta {
 
 /// Checks an archive of any size, and returns its description. The state is not held in memory.
 pub fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
-    let (meta, files) = read(archive, &mut [io::sink(); 4], usize::MAX / 2)?;
-    let size = files.get(STATE).map_or(0, |file| file.length);
+    let (meta, files) = read(archive, usize::MAX / 2, &mut |_, _| ())?;
+    let size = files.get(STATE).map_or(0, File::length);
     let invalid =
         |error| ArchiveError::Meta(format!("failed to decode snapshot metadata: {error}"));
     let meta: Meta = serde_json::from_slice(&meta).map_err(invalid)?;
@@ -91,40 +117,40 @@ pub fn inspect(archive: impl Read) -> Result<Meta, ArchiveError> {
             format!("snapshot holds {size} bytes of data, but its metadata says {}", meta.size);
         return Err(ArchiveError::Meta(why));
     }
-    let spaces =
-        SPACE_FILES.into_iter().filter_map(|name| Some((name, files.get(name)?.length))).collect();
+    let spaces = SPACE_FILES
+        .into_iter()
+        .filter_map(|name| Some((name, files.get(name)?.length())))
+        .collect();
     Ok(Meta { size, spaces, ..meta })
 }
 
-/// Writes `state.bin` and the [`SPACE_FILES`] to the outputs. Together they may have `state_max` bytes.
-/// Returns `meta.json` and the list of files. After an error, the outputs must not be used.
+/// Gets the name and the content of a file. It needn't read to the end.
+type Visitor<'a> = &'a mut dyn FnMut(&'static str, &mut dyn Read);
+
+/// Passes `state.bin` and the [`SPACE_FILES`] to `visit`. Together they may have `data_max` bytes.
+/// Returns `meta.json` and the list of files. After an error, what `visit` has read must not be used.
 pub(super) fn read(
     archive: impl Read,
-    [state, v3, v2, zookeeper]: &mut [impl Write; 4],
-    state_max: usize,
+    data_max: usize,
+    visit: Visitor<'_>,
 ) -> Result<(Vec<u8>, BTreeMap<&'static str, File>), ArchiveError> {
-    let max = state_max + 2 * FILE_BYTES_MAX;
-    let decoder = GzDecoder::new(io::BufReader::new(archive)).take(max as u64 + 1);
-    let mut plain = Decompressed { decoder, error: None };
+    let decoder = GzDecoder::new(io::BufReader::new(archive));
+    let allowance = Cell::new(FILE_BYTES_MAX as u64);
+    let mut plain = Decompressed { decoder, allowance: &allowance, error: None };
     let (mut meta, mut sums) = (Vec::new(), Vec::new());
-    let outputs = [
-        (META, &mut meta as &mut dyn Write, FILE_BYTES_MAX),
-        (SUMS, &mut sums, FILE_BYTES_MAX),
-        (STATE, state, state_max),
-        (SPACE_FILES[0], v3, max),
-        (SPACE_FILES[1], v2, max),
-        (SPACE_FILES[2], zookeeper, max),
-    ];
-    let files = extract(&mut plain, outputs);
-    // The compressed stream ends with a checksum of its own. `plain` keeps the error.
-    drop(io::copy(&mut plain, &mut io::sink()));
+    // Here and below, `plain` keeps the error of a read.
+    let files = extract(&mut plain, &allowance, data_max, &mut |name, content| match name {
+        META => drop(content.read_to_end(&mut meta)),
+        SUMS => drop(content.read_to_end(&mut sums)),
+        _ => visit(name, content),
+    });
+    // The compressed stream ends with a checksum of its own.
+    let end = io::copy(&mut plain, &mut io::sink());
     if let Some(why) = plain.error {
         return Err(ArchiveError::Gzip(why));
     }
-    if plain.decoder.limit() == 0 {
-        return Err(ArchiveError::TooLarge { name: "the archive".to_owned(), max });
-    }
     let files = files?;
+    end.map_err(|why| ArchiveError::Tar(why.to_string()))?;
     compare(&files, &String::from_utf8_lossy(&sums))?;
     Ok((meta, files))
 }
@@ -132,36 +158,54 @@ pub(super) fn read(
 /// What was found of one file.
 pub(super) struct File {
     sum: String,
-    length: u64,
+    /// Where its content is in the decompressed archive.
+    pub(super) place: Range<u64>,
 }
 
-/// Copies each file to the output with its name, up to the given length.
+impl File {
+    pub(super) fn length(&self) -> u64 {
+        self.place.end - self.place.start
+    }
+}
+
+/// Passes each file to `visit`, and adds its length to the `allowance` of `plain`.
 fn extract(
-    plain: impl Read,
-    mut outputs: [(&'static str, &mut dyn Write, usize); 6],
+    plain: &mut dyn Read,
+    allowance: &Cell<u64>,
+    data_max: usize,
+    visit: Visitor<'_>,
 ) -> Result<BTreeMap<&'static str, File>, ArchiveError> {
     let unread = |why: io::Error| ArchiveError::Tar(why.to_string());
     let mut files = BTreeMap::new();
+    let mut data = 0_u64;
     for entry in tar::Archive::new(plain).entries().map_err(unread)? {
         let entry = entry.map_err(unread)?;
         let found = entry.path().map_err(unread)?.to_string_lossy().into_owned();
-        let Some((name, output, max)) = outputs.iter_mut().find(|(name, ..)| *name == found) else {
+        let mut names = [META, SUMS, STATE].into_iter().chain(SPACE_FILES);
+        let Some(name) = names.find(|name| *name == found) else {
             return Err(ArchiveError::Unexpected(found));
         };
-        // These files share the limit of the whole archive, which a sparse one would evade.
-        if SPACE_FILES.contains(name) && entry.header().entry_type().is_gnu_sparse() {
-            return Err(ArchiveError::Unexpected(found));
-        }
         if files.contains_key(name) {
             return Err(ArchiveError::Tar(format!("file {name:?} comes twice")));
         }
-        // A sparse file can be much longer than its bytes in the archive, so each file has a limit too.
-        let mut summed = Summed { output: &mut **output, digest: Sha256::new() };
-        let length = io::copy(&mut entry.take(*max as u64 + 1), &mut summed).map_err(unread)?;
-        if length > *max as u64 {
-            return Err(ArchiveError::TooLarge { name: found, max: *max });
+        if name != META && name != SUMS {
+            data = data.saturating_add(entry.size());
+            if data > data_max as u64 {
+                return Err(ArchiveError::TooMuchData);
+            }
+            // A restore reads these files again, at their place in the archive.
+            if entry.header().entry_type().is_gnu_sparse() {
+                return Err(ArchiveError::Tar(format!("file {name:?} was packed with --sparse")));
+            }
+        } else if entry.size() > FILE_BYTES_MAX as u64 {
+            return Err(ArchiveError::TooLarge { name: found, max: FILE_BYTES_MAX });
         }
-        files.insert(*name, File { sum: format!("{:x}", summed.digest.finalize()), length });
+        allowance.set(allowance.get() + entry.size());
+        let place = entry.raw_file_position()..entry.raw_file_position() + entry.size();
+        let mut summed = Summed { content: entry, digest: Sha256::new() };
+        visit(name, &mut summed);
+        io::copy(&mut summed, &mut io::sink()).map_err(unread)?;
+        files.insert(name, File { sum: format!("{:x}", summed.digest.finalize()), place });
     }
     Ok(files)
 }
@@ -186,15 +230,22 @@ fn compare(files: &BTreeMap<&'static str, File>, sums: &str) -> Result<(), Archi
 }
 
 /// The decompressed stream. It keeps its first error in Go's words, to tell it from those of the tar file.
-struct Decompressed<R> {
-    decoder: io::Take<GzDecoder<R>>,
+struct Decompressed<'a, R> {
+    decoder: GzDecoder<R>,
+    /// How many more bytes may be read. Without this limit, tar would read a name of any length into memory.
+    allowance: &'a Cell<u64>,
     error: Option<String>,
 }
 
-impl<R: io::BufRead> Read for Decompressed<R> {
+impl<R: io::BufRead> Read for Decompressed<'_, R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.decoder.read(into);
-        let has_header = self.decoder.get_ref().header().is_some();
+        let allowance = self.allowance.get();
+        if allowance == 0 {
+            return Err(io::Error::other("there is too much data outside of its files"));
+        }
+        let read = self.decoder.by_ref().take(allowance).read(into);
+        let read = read.inspect(|bytes| self.allowance.set(allowance - *bytes as u64));
+        let has_header = self.decoder.header().is_some();
         read.inspect_err(|error| {
             self.error.get_or_insert_with(|| match error.kind() {
                 io::ErrorKind::UnexpectedEof => "unexpected EOF".to_owned(),
@@ -205,29 +256,14 @@ impl<R: io::BufRead> Read for Decompressed<R> {
     }
 }
 
-/// Computes the checksum of what is written to `output`.
-struct Summed<'a> {
-    output: &'a mut dyn Write,
+/// Computes the checksum of what is read.
+struct Summed<R> {
+    content: R,
     digest: Sha256,
 }
 
-impl Write for Summed<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.digest.update(bytes);
-        self.output.write_all(bytes).map(|()| bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
-    }
-}
-
-/// Reads bytes piece by piece, and calls the function before each piece.
-pub(super) struct Pausing<'a>(pub(super) &'a [u8], pub(super) fn());
-
-impl Read for Pausing<'_> {
+impl<R: Read> Read for Summed<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.1();
-        self.0.read(into)
+        self.content.read(into).inspect(|bytes| self.digest.update(&into[..*bytes]))
     }
 }

@@ -5,6 +5,9 @@
 //! Portolan's format (`state`) or, if Consul has saved it, Consul's (`consul`). A full backup has one
 //! more file for each keyspace of etcd or ZooKeeper that is in use (`spaces`).
 //!
+//! No archive is held in memory. A restore reads it twice (`source`): `unpack` checks all of it, so that a damaged
+//! one changes nothing, and then the keys and rows are read again while they are written to the log.
+//!
 //! The functions for whole states take `pause`, and call it between two pieces of their work.
 #![expect(
     missing_docs,
@@ -15,6 +18,9 @@
 
 mod archive;
 pub mod consul;
+mod frames;
+mod progress;
+mod source;
 mod spaces;
 mod state;
 #[cfg(any(test, feature = "testing"))]
@@ -22,14 +28,13 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod tree_import;
+mod unpack;
 mod write;
 
 pub use archive::{ArchiveError, Meta, inspect};
+pub use progress::{IsCancelled, Meter, Progress, Step, unless_cancelled};
+pub use source::Source;
 pub use spaces::{SPACE_BYTES_MAX, SavedSpace, SpaceFile, ZOOKEEPER_FILE, files_in_use};
-#[cfg(feature = "fuzz")]
-pub use state::state_bytes;
-pub use state::{Unpacked, unpack};
 pub use tree_import::{ImportError, encode_rows, import_tree, is_packed_tree, pack_tree};
-#[cfg(feature = "fuzz")]
-pub use write::packed;
-pub use write::{Peers, pack};
+pub use unpack::{ClientKeys, Unpacked, unpack};
+pub use write::{Packer, Peers, pack};

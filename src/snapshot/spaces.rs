@@ -1,17 +1,20 @@
 //! The files of a full backup that hold the keyspaces of other protocols.
 //!
 //! A keyspace that was never used has no file, so earlier versions can read the backups of such a cluster. A
-//! file has a magic line, then the name and the value of each row, both after their length in four bytes.
+//! file has two frames for each row: its name and its value.
 
-use std::io::{self, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Read};
+use std::ops::Range;
 
 use base::model::{SpaceRefusal, SpaceRow, Unavailable};
 use base::space::{Keyspaces, Machine, Replicated as _, Rows};
-use bytes::{Buf as _, Bytes};
 use etcd_v2::Tree;
 use etcd_v3::Keyspace;
 
 use super::archive::ArchiveError;
+use super::frames::{Encoder, read_frame, read_start};
+use super::progress::{IsCancelled, unless_cancelled};
+use super::source::{Content, Source};
 
 pub(super) const MAGIC: &[u8] = b"portolan rows 1\n";
 const V3: &str = "etcd.bin";
@@ -19,8 +22,7 @@ const V2: &str = "etcd-v2.bin";
 pub const ZOOKEEPER_FILE: &str = "zookeeper.bin";
 pub(super) const SPACE_FILES: [&str; 3] = [V3, V2, ZOOKEEPER_FILE];
 
-/// Maximum length of the file of a keyspace, and of an archive with such files, in bytes. It is twice the
-/// largest quota that etcd recommends. Both are in memory during a restore, so only administrators get this limit.
+/// Maximum length of a tree that is imported, in bytes. It is twice the largest quota that etcd recommends.
 pub const SPACE_BYTES_MAX: usize = 16 << 30;
 
 /// The files that a full backup would have now.
@@ -53,85 +55,73 @@ impl SavedSpace {
     }
 
     fn of(name: &'static str, machine: &impl Machine, pause: fn()) -> Self {
-        Self { name, content: std::array::from_fn(|_| Encoder::new(machine.rows(), pause)) }
+        Self { name, content: std::array::from_fn(|_| encode(machine.rows(), pause)) }
     }
 }
 
-/// Encodes rows while it is read.
-pub(super) struct Encoder {
-    rows: std::iter::Fuse<Rows>,
-    unread: Cursor<Vec<u8>>,
-    pause: fn(),
+/// The content of the file with these rows.
+pub(super) fn encode(rows: Rows, pause: fn()) -> Encoder {
+    Encoder::new(MAGIC, rows.flat_map(|(name, value)| [name, value]), pause)
 }
 
-impl Encoder {
-    pub(super) fn new(rows: Rows, pause: fn()) -> Self {
-        Self { rows: rows.fuse(), unread: Cursor::new(MAGIC.to_vec()), pause }
-    }
-}
-
-impl Read for Encoder {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        (self.pause)();
-        if !self.unread.has_remaining() {
-            let mut bytes = Vec::new();
-            while bytes.len() < into.len()
-                && let Some((name, value)) = self.rows.next()
-            {
-                for part in [name, value] {
-                    bytes
-                        .extend(u32::try_from(part.len()).map_err(io::Error::other)?.to_be_bytes());
-                    bytes.extend_from_slice(&part);
-                }
-            }
-            self.unread = Cursor::new(bytes);
-        }
-        self.unread.read(into)
-    }
-}
-
-/// The file of a keyspace from an archive. It yields the rows.
-#[derive(Clone)]
+/// The checked file of a keyspace in an archive.
 pub struct SpaceFile {
     pub name: &'static str,
-    rest: Bytes,
+    pub(super) source: Source,
+    pub(super) place: Range<u64>,
 }
 
 impl SpaceFile {
-    pub(super) fn decode(name: &'static str, content: &Bytes) -> Result<Self, ArchiveError> {
-        let invalid = || ArchiveError::State(format!("{name} is damaged, or of a later version"));
-        let file = Self {
-            name,
-            rest: content.slice_ref(content.strip_prefix(MAGIC).ok_or_else(invalid)?),
-        };
-        let mut rows = file.clone();
-        while !rows.rest.is_empty() {
-            rows.next().ok_or_else(invalid)?;
-        }
-        Ok(file)
+    pub(super) fn rows(&self) -> Result<RowReader<Content>, ArchiveError> {
+        Ok(RowReader::new(self.source.open(&self.place)?)?)
     }
 
-    /// Replaces the keyspace, whatever it has.
+    /// Replaces the keyspace, whatever it has. The future reads the archive, so it blocks its thread.
     pub async fn restore(
         self,
         replica: &impl Keyspaces,
+        is_cancelled: IsCancelled<'_>,
     ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
+        let rows = unless_cancelled(self.rows()?, is_cancelled);
         match self.name {
-            V3 => replica.restore_keyspace::<Keyspace>(self, true).await,
-            V2 => replica.restore_keyspace::<Tree>(self, true).await,
-            _ => replica.restore_keyspace::<zookeeper_tree::Tree>(self, true).await,
+            V3 => replica.restore_keyspace::<Keyspace>(rows, true).await,
+            V2 => replica.restore_keyspace::<Tree>(rows, true).await,
+            _ => replica.restore_keyspace::<zookeeper_tree::Tree>(rows, true).await,
         }
     }
 }
 
-impl Iterator for SpaceFile {
-    type Item = SpaceRow;
+/// Checks that the content of a file consists of whole rows.
+pub(super) fn check_rows(name: &str, content: &mut dyn Read) -> Result<(), ArchiveError> {
+    if RowReader::new(BufReader::new(content)).is_ok_and(|mut rows| rows.all(|row| row.is_ok())) {
+        return Ok(());
+    }
+    Err(ArchiveError::State(format!("{name} is damaged, or of a later version")))
+}
 
-    fn next(&mut self) -> Option<SpaceRow> {
-        let mut part = || {
-            let length = self.rest.try_get_u32().ok()? as usize;
-            (length <= self.rest.len()).then(|| self.rest.split_to(length))
-        };
-        Some((part()?, part()?))
+/// Yields the rows of a file.
+pub(super) struct RowReader<R>(R);
+
+impl<R: BufRead> RowReader<R> {
+    pub(super) fn new(mut content: R) -> io::Result<Self> {
+        if read_start(&mut content, MAGIC)? != MAGIC {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(Self(content))
+    }
+
+    fn read_row(&mut self) -> Result<Option<SpaceRow>, ArchiveError> {
+        if self.0.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some((read_frame(&mut self.0)?, read_frame(&mut self.0)?)))
+    }
+}
+
+impl<R: BufRead> Iterator for RowReader<R> {
+    type Item = Result<SpaceRow, Unavailable>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read_row().map_err(Unavailable::from).transpose()
     }
 }

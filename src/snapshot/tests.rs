@@ -12,13 +12,10 @@ use flate2::write::GzEncoder;
 
 use super::archive::{ArchiveError, FILE_BYTES_MAX, META, STATE, SUMS};
 use super::consul::LeftOut;
-use super::state::{MAGIC, state};
-use super::testing::archive_of;
-use super::write::{Peers, meta_json, pack, packed, sum};
-
-fn unpack(archive: &[u8]) -> Result<(Backup, LeftOut), ArchiveError> {
-    super::unpack(archive, 0, || {}).map(|all| (all.backup, all.left_out))
-}
+use super::source::Source;
+use super::state::MAGIC;
+use super::testing::{archive_of, packed, read_all, sum, unpacked as unpack, valid};
+use super::write::{Peers, meta_json, pack};
 
 fn gzip(plain: &[u8]) -> Vec<u8> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
@@ -76,7 +73,7 @@ fn peers() -> Peers {
 
 #[test]
 fn every_line_of_the_checksums_counts() {
-    let good = format!("{0}  {META}\n{0}  {STATE}\n", sum(b"", || {}));
+    let good = format!("{0}  {META}\n{0}  {STATE}\n", sum(b""));
     for (first, expected) in [
         ("junk", ArchiveError::Meta("failed to read hashes".to_owned())),
         ("00  state.bin", ArchiveError::Sum(STATE)),
@@ -91,10 +88,7 @@ fn every_line_of_the_checksums_counts() {
 #[test]
 fn a_packed_backup_is_unpacked_unchanged() {
     for whole in [backup(), Backup::default()] {
-        assert_eq!(
-            unpack(&pack(&whole, Vec::new(), &peers(), || {})),
-            Ok((whole, LeftOut::default()))
-        );
+        assert_eq!(unpack(&packed(&whole)), Ok((whole, LeftOut::default())));
     }
 }
 
@@ -127,10 +121,25 @@ fn a_file_with_holes_is_refused_above_its_bound() {
 }
 
 #[test]
-fn an_administrator_may_restore_a_state_above_the_usual_limit() {
-    let large = gzip(&hole(STATE, base::limits::ARCHIVE_STATE_BYTES_MAX + 1024));
-    let after_the_state = super::unpack(&large, 2048, || {}).err();
-    assert_eq!(after_the_state, Some(ArchiveError::Missing(SUMS.to_owned())));
+fn too_much_data_is_refused_before_it_is_read() {
+    let max = base::limits::ARCHIVE_STATE_BYTES_MAX;
+    let why = unpack(&gzip(&hole(STATE, max + 1))).unwrap_err();
+    assert_eq!(why, ArchiveError::TooMuchData);
+    let why = unpack(&archive_of(&[(&"n".repeat(2 * FILE_BYTES_MAX), b"")])).unwrap_err();
+    assert_eq!(why, ArchiveError::Tar("there is too much data outside of its files".to_owned()));
+}
+
+#[test]
+fn the_keys_of_clients_stay_in_the_archive_until_their_parts_are_read() {
+    let mut whole = backup();
+    let entry = |key: String| KvEntry { key: key.into(), ..whole.kv[0].clone() };
+    let reserved = entry("\0network".to_owned());
+    let keys: Vec<_> = (0..20_000).map(|number| entry(format!("k{number}"))).collect();
+    whole.kv = [vec![reserved.clone()], keys.clone()].concat();
+    let found = super::unpack(Source::in_memory(packed(&whole)), 1 << 30).unwrap();
+    assert_eq!(found.backup, Backup { kv: vec![reserved], ..whole });
+    let parts: Vec<_> = found.keys.parts().unwrap().map(|part| part.unwrap().kv).collect();
+    assert!(parts.len() > 5 && parts.concat() == keys);
 }
 
 #[test]
@@ -149,7 +158,7 @@ fn meta_json_has_the_fields_of_consul() {
 fn each_kind_of_damage_has_its_error() {
     let text = unpack(b"xx").unwrap_err().to_string();
     assert_eq!(text, "failed to decompress snapshot: unexpected EOF");
-    let packed = pack(&backup(), Vec::new(), &peers(), || {});
+    let packed = packed(&backup());
     assert!(matches!(unpack(&packed[..packed.len() / 2]), Err(ArchiveError::Gzip(_))));
     assert!(matches!(unpack(&gzip(b"no tar at all")), Err(ArchiveError::Tar(_))));
     let mut plain = Vec::new();
@@ -163,7 +172,7 @@ fn each_kind_of_damage_has_its_error() {
 fn the_state_of_consul_is_read_completely_or_refused() {
     let header = b"\x81\xa9LastIndex\x27";
     let key = b"\x02\x82\xa3Key\xa1k\xa5Value\xa1v";
-    let good = packed(&[&header[..], key, b"\x11\x80"].concat(), Vec::new(), &peers(), || {});
+    let good = valid(&[&header[..], key, b"\x11\x80"].concat());
     let (found, left_out) = unpack(&good).unwrap();
     assert_eq!((&*found.kv[0].key, &found.kv[0].value[..]), ("k", &b"v"[..]));
     assert_eq!(left_out.to_string(), "1 legacy ACL token (\"\")");
@@ -171,7 +180,7 @@ fn the_state_of_consul_is_read_completely_or_refused() {
         (&b"\xc8\xc0"[..], "Consul's state: byte 12: unknown kind of record 200"),
         (b"\x02\xdb\xff\xff\xff\xff", "Consul's state: byte 12: cut short"),
     ] {
-        let bad = packed(&[&header[..], key, records].concat(), Vec::new(), &peers(), || {});
+        let bad = valid(&[&header[..], key, records].concat());
         let why = unpack(&bad).unwrap_err().to_string();
         let at = format!("byte {}", header.len() + key.len());
         assert_eq!(why, want.replace("byte 12", &at) + "; nothing was restored");
@@ -180,29 +189,35 @@ fn the_state_of_consul_is_read_completely_or_refused() {
 
 #[test]
 fn the_state_of_another_program_is_refused() {
-    assert_eq!(state(b"anything else", || {}), Err(ArchiveError::Foreign));
-    assert!(matches!(state(b"portolan state 2\n\0\0\0\x09x", || {}), Err(ArchiveError::State(_))));
+    assert_eq!(unpack(&valid(b"anything else")), Err(ArchiveError::Foreign));
+    assert!(matches!(
+        unpack(&valid(b"portolan state 2\n\0\0\0\x09x")),
+        Err(ArchiveError::State(_))
+    ));
 }
 
 #[test]
 fn the_file_of_a_keyspace_keeps_its_rows_and_needs_its_checksum() {
-    use super::spaces::{Encoder, SavedSpace, SpaceFile};
+    use super::spaces::{SavedSpace, check_rows, encode};
 
     let rows: Vec<_> = (0..9)
         .map(|number| (vec![number].into(), vec![7; 3000 * usize::from(number)].into()))
         .collect();
-    let content = std::array::from_fn(|_| Encoder::new(Box::new(rows.clone().into_iter()), || {}));
+    let content = std::array::from_fn(|_| encode(Box::new(rows.clone().into_iter()), || {}));
     let archive =
-        pack(&backup(), vec![SavedSpace { name: "etcd-v2.bin", content }], &peers(), || {});
-    let spaces = super::unpack(&archive, 0, || {}).unwrap().spaces.into_iter();
-    let found: Vec<(_, Vec<_>)> = spaces.map(|file| (file.name, file.collect())).collect();
+        pack(backup(), vec![SavedSpace { name: "etcd-v2.bin", content }], &peers(), || {});
+    let spaces =
+        super::unpack(Source::in_memory(read_all(archive)), 1 << 20).unwrap().spaces.into_iter();
+    let found: Vec<(_, Vec<_>)> = spaces
+        .map(|file| (file.name, file.rows().unwrap().map(Result::unwrap).collect()))
+        .collect();
     assert_eq!(found, [("etcd-v2.bin", rows)]);
 
-    let sums = format!("{0}  {META}\n{0}  {STATE}\n", sum(b"", || {}));
+    let sums = format!("{0}  {META}\n{0}  {STATE}\n", sum(b""));
     let unlisted =
         archive_of(&[(META, b""), (STATE, b""), ("etcd.bin", b""), (SUMS, sums.as_bytes())]);
     assert_eq!(unpack(&unlisted), Err(ArchiveError::NoSum("etcd.bin")));
     for damaged in ["portolan rows 2\n", "portolan rows 1\n\0\0\0\x01a"] {
-        assert!(SpaceFile::decode("etcd.bin", &damaged.into()).is_err());
+        assert!(check_rows("etcd.bin", &mut damaged.as_bytes()).is_err());
     }
 }

@@ -1,18 +1,21 @@
 //! Writes the archive of a snapshot, which `consul snapshot inspect` can read.
 
-use std::io::Read;
+use std::io::{self, Cursor, Read};
 
 use base::model::{Backup, Server};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
-use flate2::write::GzEncoder;
+use flate2::read::GzEncoder;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use super::archive::{META, Pausing, STATE, SUMS};
+use super::archive::{META, STATE, SUMS};
 use super::spaces::SavedSpace;
-use super::state::state_bytes;
+use super::state;
+
+/// The unit of a tar file, in bytes.
+const BLOCK: u64 = 512;
 
 /// The facts about the saved cluster that `meta.json` contains.
 pub struct Peers {
@@ -37,7 +40,7 @@ struct MetaJson<'a> {
     peers: String,
     configuration: ConfigurationJson<'a>,
     configuration_index: u64,
-    size: usize,
+    size: u64,
 }
 
 #[derive(Serialize)]
@@ -55,40 +58,59 @@ struct ServerJson<'a> {
     address: &'a str,
 }
 
-/// Makes the archive of a backup.
-pub fn pack(backup: &Backup, spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
-    packed(&state_bytes(backup, pause), spaces, peers, pause)
-}
+/// An archive that is made while it is read.
+pub type Packer = Box<dyn Read + Send>;
 
-/// Makes the archive of an encoded state, see [`state_bytes`].
-pub fn packed(state: &[u8], spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Vec<u8> {
-    let mut meta = meta_json(peers, state.len());
+/// Begins the archive of a backup. This encodes all data once, for the lengths and the checksums.
+pub fn pack(backup: Backup, spaces: Vec<SavedSpace>, peers: &Peers, pause: fn()) -> Packer {
+    let state = Entry::new(STATE, state::encode(backup, pause));
+    let mut meta = meta_json(peers, state.length);
     meta.push(b'\n');
-    let mut sums = format!("{}  {META}\n{}  {STATE}\n", sum(&meta, pause), sum(state, pause));
-    let packer = GzEncoder::new(Vec::with_capacity(state.len() / 2), Compression::fast());
-    let mut files = tar::Builder::new(packer);
-    let mut append = |name: &str, length: u64, content: &mut dyn Read| {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(length);
-        header.set_mode(0o600);
-        header.set_mtime(peers.seconds);
-        header.set_cksum();
-        files.append_data(&mut header, name, content).expect("a vector takes all");
-    };
-    append(META, meta.len() as u64, &mut &meta[..]);
-    append(STATE, state.len() as u64, &mut Pausing(state, pause));
-    for SavedSpace { name, content: [mut first, mut second] } in spaces {
-        let mut digest = Sha256::new();
-        let length = std::io::copy(&mut first, &mut digest).expect("a digest takes all");
-        sums = format!("{sums}{:x}  {name}\n", digest.finalize());
-        append(name, length, &mut second);
+    let mut entries = vec![Entry::small(META, meta), state];
+    entries.extend(spaces.into_iter().map(|space| Entry::new(space.name, space.content)));
+    let sums = entries.iter().flat_map(|entry| [&entry.sum, "  ", entry.name, "\n"]);
+    entries.push(Entry::small(SUMS, sums.collect::<String>().into_bytes()));
+    // The builder of `tar` needs a writer, and so a thread that waits for the client.
+    let mut plain: Packer = Box::new(io::empty());
+    for entry in entries {
+        plain = Box::new(plain.chain(entry.with_header(peers.seconds)));
     }
-    append(SUMS, sums.len() as u64, &mut sums.as_bytes());
-    let packer = files.into_inner().expect("a vector takes all");
-    packer.finish().expect("a vector takes all")
+    Box::new(GzEncoder::new(plain.chain(io::repeat(0).take(2 * BLOCK)), Compression::fast()))
 }
 
-pub(super) fn meta_json(peers: &Peers, size: usize) -> Vec<u8> {
+/// A file of the archive.
+struct Entry {
+    name: &'static str,
+    length: u64,
+    sum: String,
+    content: Box<dyn Read + Send>,
+}
+
+impl Entry {
+    /// Takes the same content twice.
+    fn new(name: &'static str, [mut first, second]: [impl Read + Send + 'static; 2]) -> Self {
+        let mut digest = Sha256::new();
+        let length = io::copy(&mut first, &mut digest).expect("the content is in memory");
+        Self { name, length, sum: format!("{:x}", digest.finalize()), content: Box::new(second) }
+    }
+
+    fn small(name: &'static str, content: Vec<u8>) -> Self {
+        Self::new(name, [content.clone(), content].map(Cursor::new))
+    }
+
+    fn with_header(self, seconds: u64) -> impl Read {
+        let mut header = tar::Header::new_gnu();
+        header.set_path(self.name).expect("the name is short");
+        header.set_size(self.length);
+        header.set_mode(0o600);
+        header.set_mtime(seconds);
+        header.set_cksum();
+        let padding = io::repeat(0).take(self.length.next_multiple_of(BLOCK) - self.length);
+        Cursor::new(*header.as_bytes()).chain(self.content).chain(padding)
+    }
+}
+
+pub(super) fn meta_json(peers: &Peers, size: u64) -> Vec<u8> {
     let addresses = peers.servers.iter().map(|server| rmpv::Value::from(server.address.as_str()));
     let mut packed = Vec::new();
     rmpv::encode::write_value(&mut packed, &addresses.collect()).expect("a vector takes all");
@@ -108,11 +130,4 @@ pub(super) fn meta_json(peers: &Peers, size: usize) -> Vec<u8> {
         size,
     };
     serde_json::to_vec(&meta).expect("these types can be JSON")
-}
-
-/// Returns the SHA-256 checksum in hexadecimal digits.
-pub(super) fn sum(bytes: &[u8], pause: fn()) -> String {
-    let mut digest = Sha256::new();
-    std::io::copy(&mut Pausing(bytes, pause), &mut digest).expect("a digest takes all");
-    format!("{:x}", digest.finalize())
 }

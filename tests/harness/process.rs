@@ -355,6 +355,14 @@ impl Agent {
         self.child.as_ref().and_then(Child::id).expect("the process is running")
     }
 
+    /// A row of the process's status in bytes: `VmRSS` is the resident memory, and `VmHWM` its peak.
+    /// `None` if the process has ended.
+    pub(crate) fn memory(&self, row: &str) -> Option<usize> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
+        let line = status.lines().find_map(|line| line.strip_prefix(row)?.strip_prefix(':'))?;
+        Some(line.trim().strip_suffix(" kB")?.parse::<usize>().ok()? * 1024)
+    }
+
     fn signal(&self, name: &str) {
         let script = format!("kill -{name} {}", self.pid());
         let sent = Command::new("sh").args(["-c", &script]).status().expect("sh starts");

@@ -12,22 +12,20 @@ pub const BODY_GRACE: Duration = Duration::from_secs(10);
 /// Minimum average speed of a body after [`BODY_GRACE`], in bytes per second. Even the slowest
 /// connections in use are several times faster.
 pub const BODY_SPEED_MIN: u64 = 1024;
-/// Maximum time for a body that has the maximum length for its endpoint. Because of this limit, an
-/// archive must arrive at a higher speed than a value.
+/// Maximum time for a body that is held in memory and has the maximum length for its endpoint.
 pub const BODY_TIME_MAX: Duration = Duration::from_hours(1);
 /// Maximum number of bytes that the server reads of a refused body and discards, so that the client
 /// receives the refusal.
 pub const REFUSED_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum time for which a refused body is read.
 pub const REFUSED_BODY_TIME_MAX: Duration = Duration::from_secs(1);
-/// Maximum length of a snapshot archive that can be restored, in bytes. The archive is in memory
-/// during the restore.
-pub const ARCHIVE_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Maximum length of the state inside such an archive, in bytes. This state is in memory too.
-/// The admin socket takes larger archives and states.
+/// Maximum length of a snapshot archive that is restored through an agent or in another datacenter, in
+/// bytes. The memory of those servers is unknown. A server itself takes as much as it can hold.
+pub const ARCHIVE_BYTES_MAX: usize = ARCHIVE_STATE_BYTES_MAX;
+/// Maximum length of the state inside such an archive, in bytes.
 pub const ARCHIVE_STATE_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// Maximum number of archives that a listener packs or unpacks at the same time. Each may take a
-/// gigabyte of memory, even if the archive has only a few kilobytes.
+/// Maximum number of archives that a listener packs at the same time, and of those that it restores. Each
+/// holds a list of all keys or a copy of the catalog.
 pub const ARCHIVES_MAX: usize = 2;
 /// How long a request for an archive waits for others to finish, before it is refused.
 pub const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -20,6 +20,7 @@ use super::answer::{Answer, ERROR_BYTES_MAX, foreign};
 use super::failover::{Failover, Server};
 use super::hints::Cause;
 use super::path::ApiPath;
+use super::payload::Payload;
 use super::remote::Tunnel;
 
 /// Maximum length of an answer that is read into memory, in bytes.
@@ -167,7 +168,7 @@ impl Api {
         method: Method,
         path: impl Into<ApiPath>,
         query: Query<'_>,
-        body: Vec<u8>,
+        body: impl Into<Payload>,
     ) -> Result<Answer> {
         let response = self.open(method, path, query, body).await?;
         let url = response.url().to_string();
@@ -199,9 +200,10 @@ impl Api {
         method: Method,
         path: impl Into<ApiPath>,
         query: Query<'_>,
-        body: Vec<u8>,
+        body: impl Into<Payload>,
     ) -> Result<Response> {
         let path = path.into();
+        let body = body.into();
         if let Some(failover) = &self.failover {
             return failover.open(method, path, query, body).await;
         }
@@ -209,7 +211,7 @@ impl Api {
         if method == Method::GET
             && let Some(url) = same_with_tls(&response)
         {
-            response = self.request(&method, url.as_str(), Vec::new()).await?;
+            response = self.request(&method, url.as_str(), Payload::default()).await?;
         }
         if response.status().is_redirection() {
             return Err(redirected(&path, &response));
@@ -240,8 +242,8 @@ impl Api {
             .foreign("there is no upgrade"))
     }
 
-    async fn request(&self, method: &Method, url: &str, body: Vec<u8>) -> Result<Response> {
-        let request = self.client.request(method.clone(), url).body(body);
+    async fn request(&self, method: &Method, url: &str, body: Payload) -> Result<Response> {
+        let request = body.add_to(self.client.request(method.clone(), url));
         let sent = self.authenticated(request).send().await;
         sent.map_err(|error| self.connection_error(method, url, &error).into())
     }

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::answer::Answer;
 use super::api::{Api, ConnectionError, Query};
 use super::path::ApiPath;
+use super::payload::Payload;
 
 /// How long a probe runs before the next server is probed too. The slow server can still be chosen.
 const HEAD_START: Duration = Duration::from_secs(2);
@@ -77,11 +78,14 @@ impl Failover {
         method: Method,
         path: ApiPath,
         query: Query<'a>,
-        body: Vec<u8>,
+        body: Payload,
     ) -> BoxFuture<'a, Result<Response>> {
         if method == Method::GET {
             return self.repeat(move |index| {
-                self.servers[index].api.open(Method::GET, path.clone(), query, body.clone()).boxed()
+                self.servers[index]
+                    .api
+                    .open(Method::GET, path.clone(), query, body.start.clone())
+                    .boxed()
             });
         }
         // A command such as `leave` must not take effect on another agent than the expected one.

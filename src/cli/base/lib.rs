@@ -23,6 +23,7 @@ pub mod hints;
 pub mod input;
 pub mod moment;
 pub mod path;
+pub mod payload;
 pub mod remote;
 pub mod target;
 mod transport;

@@ -3,19 +3,23 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use base::atomic_file::sync_folder_of;
 use cli_base::answer::{ERROR_BYTES_MAX, StatusError, foreign};
-use cli_base::api::read_body;
+use cli_base::api::{Api, read_body};
 use cli_base::columns::pairs;
 use cli_base::console::{Console, DONE};
+use cli_base::payload::Payload;
 use cli_base::target::Servers;
 use config::os_error_text;
-use snapshot::{ArchiveError, Meta, inspect, is_packed_tree};
+use snapshot::{ArchiveError, Meta, Progress, inspect, is_packed_tree};
 
-/// Maximum length of an archive that can be restored, in bytes. The archive is read into memory.
-const RESTORE_BYTES_MAX: u64 = snapshot::SPACE_BYTES_MAX as u64;
+/// This many bytes at the start of a file show what kind of backup it is.
+const START_BYTES: u64 = 64 * 1024;
+/// The pause between two lines about the progress of a restore.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 /// What follows the header of the first page in a database of etcd.
 const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 
@@ -173,12 +177,8 @@ async fn upload(
 ) -> Result<u8> {
     let [file] = args else { return one_file(console, args.len()) };
     let mut bytes = Vec::new();
-    open(file)?.take(RESTORE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > RESTORE_BYTES_MAX {
-        return console.fail(format_args!(
-            "{file} is longer than {RESTORE_BYTES_MAX} bytes, the most that can be restored"
-        ));
-    }
+    let content = open(file)?;
+    (&content).take(START_BYTES).read_to_end(&mut bytes)?;
     if bytes.get(16..20) == Some(&BBOLT_MAGIC[..]) {
         return console.fail(format_args!(
             "{file} looks like a snapshot of etcd. Use \"portolan etcd import\""
@@ -190,8 +190,12 @@ async fn upload(
              --unix-socket ADMIN_SOCKET -T {file} http://localhost/v1/internal/zookeeper/tree"
         ));
     }
-    let answer = target.open()?.open(reqwest::Method::PUT, "snapshot", &[], bytes).await;
-    let answer = answer.context(texts.failed)?;
+    let api = target.open()?;
+    let archive = Payload::file(bytes, content)?;
+    let answer = tokio::select! {
+        answer = api.open(reqwest::Method::PUT, "snapshot", &[], archive) => answer.context(texts.failed)?,
+        never = show_progress(&api, console) => match never {},
+    };
     let status = answer.status().as_u16();
     let url = answer.url().to_string();
     let not_imported = answer.headers().get(NOT_IMPORTED).cloned();
@@ -209,6 +213,17 @@ async fn upload(
         console.print_error(format_args!("not imported: {list}"))?;
     }
     Ok(DONE)
+}
+
+/// Prints how far the agent has come. An agent of an earlier release doesn't report that.
+async fn show_progress(api: &Api, console: &mut Console<'_>) -> std::convert::Infallible {
+    loop {
+        tokio::time::sleep(PROGRESS_PAUSE).await;
+        if let Ok(Some(progress)) = api.get_json::<Option<Progress>>("internal/restore", &[]).await
+        {
+            drop(console.print_error(progress)); // the restore doesn't need its terminal
+        }
+    }
 }
 
 impl Inspect {

@@ -69,6 +69,8 @@ pub(super) struct Call {
     /// The body, which is not read yet. The lock is never contended. It only makes `Call` implement
     /// `Sync`, so that a handler can borrow its call across an `await`.
     pub body: Mutex<Body>,
+    /// Finds out whether the client of a long body has hung up.
+    pub hang_up: Option<http_server::HangUp>,
 }
 
 /// What a handler returns.

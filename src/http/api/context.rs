@@ -3,8 +3,8 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use access::Identity;
@@ -181,8 +181,12 @@ pub(super) struct ListenerState {
     pub remote_requests: Arc<Semaphore>,
     /// One permit for the archive of another datacenter.
     pub remote_archives: Arc<Semaphore>,
-    /// One permit for each archive that is packed or unpacked.
+    /// One permit for each archive that is packed and sent.
     pub archives: Arc<Semaphore>,
+    /// One permit for each archive that is received and restored.
+    pub restores: Arc<Semaphore>,
+    /// The progress of the newest restore, while that runs.
+    pub restore_meter: parking_lot::Mutex<Weak<snapshot::Meter>>,
     /// The encoded answers that identical blocking reads share.
     pub encodings: Encodings,
     /// The queries whose last answer was large.
@@ -200,6 +204,8 @@ impl ListenerState {
             remote_requests: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
             remote_archives: Arc::new(Semaphore::new(1)),
             archives: Arc::new(Semaphore::new(ARCHIVES_MAX)),
+            restores: Arc::new(Semaphore::new(ARCHIVES_MAX)),
+            restore_meter: parking_lot::Mutex::default(),
             encodings: Encodings::default(),
             large_queries: LargeQueries::default(),
             callers: Arc::new(Semaphore::new(1)),

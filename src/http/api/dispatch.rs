@@ -218,6 +218,7 @@ fn dispatch(
         body_memory: None,
         answer_memory: Mutex::new(None),
         body: Mutex::new(body),
+        hang_up: head.extensions.get().cloned(),
     };
     if let Err(failure) = call.choose_datacenter() {
         return answered(Err(failure));

@@ -15,9 +15,9 @@ use base::{codec, go_format};
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
-use snapshot::Peers;
 use snapshot::consul::msgpack;
 use snapshot::consul::msgpack::PackedExt as _;
+use snapshot::testing::{self, state_of, unpacked, valid};
 use uuid::Uuid;
 
 use super::head::path;
@@ -378,29 +378,18 @@ fn packed_seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-fn peers() -> Peers {
-    Peers { servers: Vec::new(), term: 2, index: 7, seconds: 1 }
-}
-
 fn restored(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let whole = input.byte() & 1 == 0;
     let bytes = input.rest();
-    let packed =
-        if whole { bytes.to_vec() } else { snapshot::packed(bytes, Vec::new(), &peers(), || {}) };
-    let Ok(snapshot::Unpacked { backup, left_out, .. }) = snapshot::unpack(&packed, 0, || {})
-    else {
-        return;
-    };
+    let archive = if whole { bytes.to_vec() } else { valid(bytes) };
+    let Ok((backup, left_out)) = unpacked(&archive) else { return };
     assert!(
         left_out.is_empty() != left_out.to_string().contains(' '),
         "the text lists records only if some were left out"
     );
-    let again = snapshot::unpack(&snapshot::pack(&backup, Vec::new(), &peers(), || {}), 0, || {});
-    assert!(
-        again.is_ok_and(|again| again.backup == backup),
-        "a restored backup can be saved again"
-    );
+    let again = unpacked(&testing::packed(&backup));
+    assert!(again.is_ok_and(|(again, _)| again == backup), "a restored backup can be saved again");
     backup.sessions.iter().for_each(|it| can_be_shown(&SessionJson::of(it)));
     backup.nodes.iter().for_each(|it| can_be_shown(&NodeJson::of(it)));
     backup.services.iter().for_each(|it| can_be_shown(&AgentServiceJson::of(it, "")));
@@ -425,8 +414,8 @@ fn archive_seeds() -> Vec<Vec<u8>> {
     backup.autopilot = Some(Autopilot::default());
     let seed = |kind: u8, bytes: &[u8]| [&[kind], bytes].concat();
     let mut seeds = vec![
-        seed(0, &snapshot::pack(&backup, Vec::new(), &peers(), || {})),
-        seed(1, &snapshot::state_bytes(&backup, || {})),
+        seed(0, &testing::packed(&backup)),
+        seed(1, &state_of(&backup)),
         seed(1, b"portolan state 2\n"),
         seed(1, b"portolan state 2\n\xff\xff\xff\xff\x01"),
         seed(1, b"\x81\xa9LastIndex\x27"),

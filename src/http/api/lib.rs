@@ -55,6 +55,7 @@ mod routes;
 mod session;
 mod snapshot;
 mod snapshot_spaces;
+mod snapshot_transfer;
 mod status;
 mod txn;
 mod unsupported;

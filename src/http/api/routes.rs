@@ -628,6 +628,12 @@ static ROUTES: &[Route] = &[
     ),
     operator(
         GET,
+        "/v1/internal/restore",
+        Immediate(snapshot::progress),
+        "how far a restore through this port has come",
+    ),
+    operator(
+        GET,
         "/v1/internal/datacenters",
         Async(|call| Box::pin(links::list(call))),
         "the state of the other datacenters",

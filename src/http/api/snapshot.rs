@@ -5,21 +5,23 @@
 use std::sync::Arc;
 
 use access::Stage;
-use base::limits::{ARCHIVE_BYTES_MAX, ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
+use base::limits::{ARCHIVE_WAIT_MAX, BACKUP_PART_BYTES};
 use base::model::{
     ACCESS_PREFIX, ACL_PREFIX, Answer, Backup, Command, KvEntry, Query, RESERVED_PREFIX, Read,
     Unavailable,
 };
 use gossip::Gossip;
+use http_server::HangUp;
 use server::replica::Replica;
-use snapshot::{Peers, SPACE_BYTES_MAX, SavedSpace, Unpacked, files_in_use};
+use snapshot::{Peers, SavedSpace, Unpacked, files_in_use};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::call::{Call, ContentType, Discovery, Outcome, Output, wrong_answer};
+use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::load::offload;
 use super::params::ReadPlan;
 use super::snapshot_spaces::{RestoredSpaces, without_spaces};
+use super::snapshot_transfer::{receive, send};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
 /// extension of Consul's API.
@@ -46,7 +48,7 @@ fn archives(call: &Call) -> &Arc<Semaphore> {
     if call.is_remote() { &call.common.remote_archives } else { &call.common.archives }
 }
 
-/// Waits until this request may hold an archive in memory. The number of archives is limited, and
+/// Waits until this request may pack or unpack an archive. The number of archives is limited, and
 /// after [`ARCHIVE_WAIT_MAX`] the client gets a 429.
 async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Unavailable> {
     let permit = tokio::time::timeout(ARCHIVE_WAIT_MAX, Arc::clone(archives).acquire_owned()).await;
@@ -57,7 +59,7 @@ async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermi
 /// `GET /v1/snapshot`: the current state as an archive.
 pub(super) async fn save(call: Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
-    let _permit = archive_permit(archives(&call)).await?;
+    let permit = archive_permit(archives(&call)).await?;
     let options = plan.options.without_wait();
     offload::costly().await; // copies and compresses the whole state
     let plan = ReadPlan { options, ..plan };
@@ -91,15 +93,14 @@ pub(super) async fn save(call: Call) -> Outcome {
         index: read.index.0,
         seconds: base::time::wall_seconds(),
     };
-    let Answer::Backup(backup) = &*read.answer else { wrong_answer() };
+    let Answer::Backup(backup) = Arc::unwrap_or_clone(read.answer) else { wrong_answer() };
     let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
     let local =
         call.common.guards.replica.as_ref().filter(|_| spaces.is_none() && !call.is_remote());
     let left_out = local.and_then(|replica| without_spaces(&files_in_use(replica)));
-    let body = snapshot::pack(backup, spaces.unwrap_or_default(), &peers, offload::pause).into();
-    let (kind, memory) =
-        (ContentType::Other("application/x-gzip"), call.answer_memory.lock().take());
-    let output = Output { kind, body, memory, ..Output::empty() }.about(&read);
+    let archive = snapshot::pack(*backup, spaces.unwrap_or_default(), &peers, offload::pause);
+    let output = send(&call, archive, permit)?;
+    let output = output.about_state(read.index, read.known_leader, read.last_contact);
     Ok(with_warnings(output, [is_limited(&call).then(|| limits_of(&call)), left_out.as_deref()]))
 }
 
@@ -172,53 +173,33 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
         return Err(Failure::internal("stale not allowed for restore"));
     }
     require_remote_right(&call).await?;
-    let more_max = admin(&call).map_or(0, |_| SPACE_BYTES_MAX);
-    let body = call.body(ARCHIVE_BYTES_MAX.max(more_max), "limits").await?;
-    let _permit = archive_permit(archives(&call)).await?;
-    let (replica, is_limited) = (admin(&call).cloned(), is_limited(&call));
-    let (keeper, limits) = (keeper_of_tokens(&call).cloned(), limits_of(&call));
-    let (may_move_tokens, has_keeper) = (may_move_tokens(&call), keeper.is_some());
-    let read = offload::run(&call.quota, move || {
-        let Unpacked { mut backup, left_out, spaces } =
-            snapshot::unpack(&body, more_max, offload::pause)
-                .map_err(|why| Failure::internal(why.to_string()))?;
-        let is_cut = replica.is_none() && backup.has_keys_under(ACCESS_PREFIX);
-        let is_token = |entry: &mut KvEntry| has_keeper && entry.key.starts_with(ACL_PREFIX);
-        let mut tokens: Vec<_> = backup.kv.extract_if(.., is_token).collect();
-        let lacks_tokens = !may_move_tokens && backup.has_keys_under(ACL_PREFIX);
-        if lacks_tokens {
-            backup.remove_tokens();
-        }
-        if replica.as_ref().is_some_and(Replica::is_secure) {
-            tokens = lone_tokens(&mut backup);
-        }
-        let is_all = replica.as_ref().map(|it| it.prepare_restore(&mut backup)).transpose()?;
-        if is_limited || is_cut {
-            backup.remove_reserved();
-        } else if is_all.is_none() {
-            backup.remove_identities();
-            backup.remove_deployments();
-        }
-        let warning =
-            (is_limited || is_cut).then_some(limits).or(lacks_tokens.then_some(WITHOUT_TOKENS));
-        Ok::<_, Failure>((
-            backup.parts(BACKUP_PART_BYTES),
-            spaces,
-            tokens,
-            left_out,
-            is_all == Some(true),
-            warning,
-        ))
-    });
-    let (parts, spaces, tokens, left_out, is_all, warning) = read.await??;
+    let restores = if call.is_remote() { archives(&call) } else { &call.common.restores };
+    let _permit = archive_permit(restores).await?;
+    let received = receive(&mut call).await?;
+    offload::costly().await; // from here on, each poll may read the archive
+    let Unpacked { mut backup, keys, left_out, spaces, bytes } =
+        received.unpack(&call.options.data_dir)?;
+    let keeper = keeper_of_tokens(&call).cloned();
+    let Allowed { tokens, is_all, warning } = keep_allowed(&call, &mut backup)?;
+    let keys = keys.parts().map_err(Unavailable::from)?.map(|part| Ok(part?));
+    let parts = backup.parts(BACKUP_PART_BYTES).into_iter().map(Ok).chain(keys);
+    drop(backup);
+    let has_hung_up = || call.hang_up.as_ref().is_some_and(HangUp::has_happened);
+    tracing::info!(bytes, "restoring a snapshot");
     // The keyspaces come first, because the rest may replace the identity of this server.
-    let spaces = RestoredSpaces::restore(spaces, admin(&call)).await?;
+    let spaces = RestoredSpaces::restore(spaces, admin(&call), &has_hung_up).await?;
+    let parts = snapshot::unless_cancelled(parts, spaces.unless_begun(&has_hung_up));
     // Another datacenter notifies its agents itself.
     let sync_agents = (!call.is_remote()).then(|| SyncAgentsOnDrop(&call.backends.gossip));
     let client = call.client();
-    let written =
-        if is_all { client.restore_all(parts).await } else { client.restore(parts).await };
+    let written = if is_all {
+        client.restore_all_from(parts).await
+    } else {
+        client.restore_from(parts).await
+    };
+    let written = written.inspect_err(|why| tracing::warn!(%why, "the restore has failed"));
     let written = written.map_err(|why| spaces.failure(why))?;
+    tracing::info!("restored a snapshot");
     if let Some(replica) = admin(&call).or(keeper.as_ref()).filter(|_| !tokens.is_empty()) {
         replica.import_tokens(&tokens).await?;
     }
@@ -231,6 +212,47 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
     let left_out = left_out.to_string();
     tracing::warn!(not_imported = left_out, "some records of the snapshot were not imported");
     Ok(output.header(NOT_IMPORTED, &left_out))
+}
+
+/// `GET /v1/internal/restore`: how far the newest restore of this listener has come, or `null`.
+#[expect(clippy::unnecessary_wraps, reason = "all handlers have this type")]
+pub(super) fn progress(call: &Call) -> Outcome {
+    let meter = call.common.restore_meter.lock().upgrade();
+    Ok(call.json(&meter.map(|meter| meter.progress())))
+}
+
+/// How the caller's backup is restored.
+struct Allowed {
+    /// The tokens that are imported after the restore.
+    tokens: Vec<KvEntry>,
+    /// Whether the restore replaces the reserved keys of a secure cluster.
+    is_all: bool,
+    warning: Option<&'static str>,
+}
+
+/// Removes the reserved keys and the leases that the caller may not restore.
+fn keep_allowed(call: &Call, backup: &mut Backup) -> Result<Allowed, Failure> {
+    let replica = admin(call);
+    let is_cut = is_limited(call) || (replica.is_none() && backup.has_keys_under(ACCESS_PREFIX));
+    let has_keeper = keeper_of_tokens(call).is_some();
+    let is_token = |entry: &mut KvEntry| has_keeper && entry.key.starts_with(ACL_PREFIX);
+    let mut tokens: Vec<_> = backup.kv.extract_if(.., is_token).collect();
+    let lacks_tokens = !may_move_tokens(call) && backup.has_keys_under(ACL_PREFIX);
+    if lacks_tokens {
+        backup.remove_tokens();
+    }
+    if replica.is_some_and(Replica::is_secure) {
+        tokens = lone_tokens(backup);
+    }
+    let is_all = replica.map(|replica| replica.prepare_restore(backup)).transpose()?;
+    if is_cut {
+        backup.remove_reserved();
+    } else if is_all.is_none() {
+        backup.remove_identities();
+        backup.remove_deployments();
+    }
+    let warning = is_cut.then(|| limits_of(call)).or(lacks_tokens.then_some(WITHOUT_TOKENS));
+    Ok(Allowed { tokens, is_all: is_all == Some(true), warning })
 }
 
 /// Asks the other datacenter whether the caller may restore, because anybody could otherwise make this agent unpack

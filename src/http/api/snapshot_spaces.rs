@@ -2,7 +2,7 @@
 //! has them, because Consul's tokens give no rights there.
 
 use server::replica::Replica;
-use snapshot::{SpaceFile, ZOOKEEPER_FILE, files_in_use};
+use snapshot::{IsCancelled, SpaceFile, ZOOKEEPER_FILE, files_in_use};
 
 use super::error::Failure;
 
@@ -36,6 +36,7 @@ impl RestoredSpaces {
     pub(super) async fn restore(
         files: Vec<SpaceFile>,
         admin: Option<&Replica>,
+        is_cancelled: IsCancelled<'_>,
     ) -> Result<Self, Failure> {
         let mut done = Self::default();
         let Some(replica) = admin else {
@@ -44,7 +45,10 @@ impl RestoredSpaces {
         };
         for file in files {
             let name = file.name;
-            let outcome = file.restore(replica).await.map_err(|why| done.failure(why))?;
+            let outcome = file
+                .restore(replica, done.unless_begun(is_cancelled))
+                .await
+                .map_err(|why| done.failure(why))?;
             outcome.map_err(|why| done.partly(&format!("{name}: {why}")))?;
             done.replaced.push(name);
         }
@@ -57,6 +61,11 @@ impl RestoredSpaces {
             ));
         }
         Ok(done)
+    }
+
+    /// Once a keyspace is replaced, the rest follows even without the client, so that all data is of one moment.
+    pub(super) fn unless_begun<'a>(&self, is_cancelled: IsCancelled<'a>) -> IsCancelled<'a> {
+        if self.replaced.is_empty() { is_cancelled } else { &|| false }
     }
 
     /// The failure of a later step. It must not claim that nothing was changed.

@@ -9,6 +9,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -71,6 +72,32 @@ impl std::fmt::Debug for Takeover {
     }
 }
 
+/// Finds out whether the client has hung up. A request with a long body has this extension, because its handler
+/// goes on in that case.
+#[derive(Clone)]
+pub struct HangUp(Arc<dyn Fn() -> bool + Send + Sync>);
+
+impl HangUp {
+    /// A body with fewer bytes is not worth the allocation.
+    const BODY_BYTES_MIN: u64 = 8 * 1024;
+
+    fn add_to<S: AsyncRead + Unpin + Send + 'static>(
+        request: &mut Request<Body>,
+        stream: &SharedStream<S>,
+    ) {
+        if request.body().size_hint().exact().is_none_or(|bytes| bytes >= Self::BODY_BYTES_MIN) {
+            let stream = stream.clone();
+            let probe = move || futures::FutureExt::now_or_never(stream.hung_up()).is_some();
+            request.extensions_mut().insert(Self(Arc::new(probe)));
+        }
+    }
+
+    /// Call this only after the body was read to its end.
+    pub fn has_happened(&self) -> bool {
+        self.0()
+    }
+}
+
 /// Answers one request after the other until the client closes the connection or exceeds a limit.
 /// After the shutdown signal, the current request is the last one.
 pub(super) async fn serve<S, A, F>(stream: S, activity: Activity, answer: A, mut shutdown: Shutdown)
@@ -83,9 +110,11 @@ where
     let stream = SharedStream::new(stream);
     let client = TokioIo::new(ClientStream::new(stream.clone(), activity.clone()));
     let takeover = &OnceLock::<Takeover>::new();
+    let has_unread_body = &AtomicBool::new(false);
     let service = service_fn(|request: Request<Incoming>| {
         let answering = activity.begin_answer();
-        let (request, body) = take_body(request);
+        let (mut request, body) = take_body(request);
+        HangUp::add_to(&mut request, &stream);
         let watched = (!body.is_of_handler()).then(|| stream.clone());
         // Boxed, so that an idle connection uses no memory for this future.
         let response = Box::pin(answer(request));
@@ -100,7 +129,9 @@ where
             {
                 response = response.map(|body| until_hung_up(body, client));
             }
-            if !body.discard().await || shutdown.is_set() {
+            let is_unread = !body.discard().await;
+            has_unread_body.store(is_unread, Ordering::Relaxed);
+            if is_unread || shutdown.is_set() {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             drop(answering);
@@ -136,6 +167,8 @@ where
             () = serve(Box::new(stream)) => {}
             () = shutdown.wait() => {}
         }
+    } else if has_unread_body.load(Ordering::Relaxed) {
+        drop(tokio::time::timeout(REFUSAL_TIMEOUT, stream.discard()).await);
     }
 }
 

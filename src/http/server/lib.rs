@@ -35,7 +35,7 @@ mod stream;
 mod tests;
 
 pub use accept::{Accept, Listener, Peer};
-pub use connection::Takeover;
+pub use connection::{HangUp, Takeover};
 pub use grpc::{GrpcListener, GrpcOptions, Security};
 pub use https::TlsListener;
 pub use https::run_tls;

@@ -28,7 +28,7 @@ use super::refusal::Refusal;
 const WATCH_BYTES: usize = 512;
 
 /// The stream of a client, shared by hyper and the answer that is being made. Clones share one
-/// stream. All clones belong to one task, so the lock is never contended.
+/// stream. They take turns, so the lock is hardly ever contended.
 #[derive(Debug)]
 pub(super) struct SharedStream<S>(Arc<Mutex<Shared<S>>>);
 

@@ -26,6 +26,8 @@ pub(super) const ROUND: Duration = Duration::from_millis(250);
 const EXPIRIES_A_ROUND: usize = 1024;
 /// The log is stuck if a command takes longer than this. On a slow disk, one may wait for two syncs.
 const STUCK_AFTER: Duration = Duration::from_millis(2500);
+/// A restore that has stored no further part for this long has lost its client.
+const RESTORE_PAUSE_MAX: Duration = Duration::from_mins(2);
 
 /// Performs the duties whenever this server leads, until `shutdown`.
 pub(super) async fn run(inner: Arc<Inner>, has_autopilot: bool, mut shutdown: Shutdown) {
@@ -76,11 +78,27 @@ async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
         () = autopilot::keep_servers(inner), if has_autopilot => {}
         () = autopilot::keep_nodes(inner), if has_autopilot => {}
         () = keep_spaces(inner) => {}
+        () = free_abandoned_restores(inner) => {}
         () = keep_identities(inner), if has_autopilot => {}
         // An error means that Raft has stopped.
         _ = lost => {}
     }
     tracing::info!(term, "this server no longer leads");
+}
+
+/// The parts of a restore that was cut off would take memory and disk on all servers until the next restore.
+async fn free_abandoned_restores(inner: &Inner) {
+    loop {
+        let before = inner.view.staged();
+        tokio::time::sleep(RESTORE_PAUSE_MAX).await;
+        // The empty part that replaces the others stays.
+        if before.is_some_and(|(_, parts)| parts > 1) && before == inner.view.staged() {
+            tracing::info!("freeing the parts of a restore that was cut off");
+            // With a known id, a caller could restore this empty part.
+            let id = time::random();
+            propose(inner, &Command::RestorePart { id, part: 0, records: Box::default() }).await;
+        }
+    }
 }
 
 /// Advances cluster time and proposes the expiries, for one term.

@@ -110,10 +110,10 @@ impl Keyspaces for Replica {
 
     async fn restore_keyspace<M: Machine>(
         &self,
-        rows: impl Iterator<Item = SpaceRow> + Send,
+        rows: impl Iterator<Item = Result<SpaceRow, Unavailable>> + Send,
         overwrite: bool,
     ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
-        self.space::<M>().restore(rows, overwrite).await
+        self.space::<M>().restore_from(rows, overwrite).await
     }
 }
 
@@ -129,14 +129,29 @@ impl<M: Machine> SpaceHandle<M> {
         rows: impl Iterator<Item = SpaceRow>,
         overwrite: bool,
     ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
-        let (id, mut parts, mut rows) = (time::random(), 0, rows.peekable());
-        while parts == 0 || rows.peek().is_some() {
+        self.restore_from(rows.map(Ok), overwrite).await
+    }
+
+    async fn restore_from(
+        &self,
+        mut rows: impl Iterator<Item = Result<SpaceRow, Unavailable>>,
+        overwrite: bool,
+    ) -> Result<Result<(), SpaceRefusal>, Unavailable> {
+        let (id, mut parts) = (time::random(), 0);
+        let mut next = rows.next().transpose()?;
+        while parts == 0 || next.is_some() {
             let (mut part, mut bytes) = (Vec::new(), 0);
             let size = |(name, value): &SpaceRow| size_of::<SpaceRow>() + name.len() + value.len();
-            while let Some(row) = rows.next_if(|row| bytes == 0 || bytes + size(row) <= PART_BYTES)
+            while let Some(row) = next.take_if(|row| bytes == 0 || bytes + size(row) <= PART_BYTES)
             {
                 bytes += size(&row);
                 part.push(row);
+                let read = rows.next().transpose();
+                if read.is_err() {
+                    // This frees the stored parts. If it fails, the leader frees them later.
+                    drop(self.send(SpaceOperation::Discard { id }).await);
+                }
+                next = read?;
             }
             match self.send(SpaceOperation::Stage { id, part: parts, rows: part }).await {
                 Ok(Ok(_)) => parts += 1,

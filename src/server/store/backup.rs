@@ -111,19 +111,33 @@ pub(crate) fn restore(step: &mut Step<'_>, backup: Backup) -> Reply {
 }
 
 /// Stores the next part of a backup. The first part discards all parts that were stored before.
-pub(crate) fn stage(step: &mut Step<'_>, id: u64, part: u32, records: Backup) -> Reply {
+pub(crate) fn stage(step: &mut Step<'_>, id: u64, part: u32, mut records: Backup) -> Reply {
     let place = usize::try_from(part).expect("32 bits fit");
     if part == 0 {
         let staged = take_staged(step);
         step.journal.replaced.push(Tables { staged, ..Tables::default() });
     }
     let staged = &step.tables.staged;
-    if staged.parts().len() != place || staged.parts().iter().any(|part| part.id != id) {
+    if staged.parts().len() != place || staged.parts().last().is_some_and(|part| part.id != id) {
         return Reply::Flag(false);
     }
+    share_unchanged(&mut records.kv, step.tables);
     step.mark_dirty(Row::Staged(part));
     step.tables.staged.add(Arc::new(Part { id, records }));
     Reply::Flag(true)
+}
+
+/// The present state and the backup are both in memory until the end of a restore. Most values are the
+/// same in both, and this keeps them only once.
+fn share_unchanged(entries: &mut [KvEntry], tables: &Tables) {
+    for entry in entries {
+        if let Some(present) =
+            tables.kv.get(&entry.key).filter(|present| present.value == entry.value)
+        {
+            entry.key = Arc::clone(&present.key);
+            entry.value = present.value.clone();
+        }
+    }
 }
 
 /// Removes the stored parts of a backup and returns them.

@@ -16,6 +16,7 @@ use rocksdb::{
 
 #[cfg(feature = "sim")]
 use super::memory::{Change, Memory};
+use super::table_file::{self, Unsorted};
 
 /// Measures the writes to RocksDB in this process.
 pub static DATABASE_WRITES: raft::Stopwatch = raft::Stopwatch::new();
@@ -53,6 +54,9 @@ pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 /// The name of a row and its value.
 #[cfg(feature = "sim")]
 pub(super) type Row = (Vec<u8>, Vec<u8>);
+
+/// Takes the name of a row and its new value, or `None` to delete it.
+pub(crate) type RowSink<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>);
 
 /// An open database.
 pub(crate) enum Database {
@@ -96,6 +100,7 @@ impl Rows<'_> {
 /// Changes that are written atomically.
 pub(crate) enum Changes {
     Rocks(WriteBatch),
+    TableFile(Unsorted),
     #[cfg(feature = "sim")]
     Memory(Vec<Change>),
 }
@@ -105,6 +110,7 @@ impl Changes {
     pub(crate) fn put(&mut self, name: &[u8], value: &[u8]) {
         match self {
             Self::Rocks(batch) => batch.put(name, value),
+            Self::TableFile(rows) => rows.set(name, Some(value)),
             #[cfg(feature = "sim")]
             Self::Memory(changes) => changes.push(Change::Put(name.into(), value.into())),
         }
@@ -114,6 +120,7 @@ impl Changes {
     pub(crate) fn delete(&mut self, name: &[u8]) {
         match self {
             Self::Rocks(batch) => batch.delete(name),
+            Self::TableFile(rows) => rows.set(name, None),
             #[cfg(feature = "sim")]
             Self::Memory(changes) => changes.push(Change::Delete(name.into())),
         }
@@ -123,6 +130,7 @@ impl Changes {
     pub(crate) fn delete_range(&mut self, names: &Range<&[u8]>) {
         match self {
             Self::Rocks(batch) => batch.delete_range(names.start, names.end),
+            Self::TableFile(rows) => rows.delete_range(names),
             #[cfg(feature = "sim")]
             Self::Memory(changes) => {
                 changes.push(Change::DeleteRange(names.start.into(), names.end.into()));
@@ -138,7 +146,9 @@ impl Database {
         if super::memory::is_on() {
             return Ok(Self::Memory(Memory::open(path)?));
         }
-        Ok(Self::Rocks(DB::open(&options(), path)?))
+        let db = DB::open(&options(), path)?;
+        table_file::remove_leftover(path)?;
+        Ok(Self::Rocks(db))
     }
 
     /// An empty batch of changes.
@@ -147,6 +157,15 @@ impl Database {
             Self::Rocks(_) => Changes::Rocks(WriteBatch::default()),
             #[cfg(feature = "sim")]
             Self::Memory(_) => Changes::Memory(Vec::new()),
+        }
+    }
+
+    /// An empty batch whose rows for [`Database::write`] may be too many to hold them in memory.
+    pub(crate) fn large_changes(&self) -> Changes {
+        match self {
+            Self::Rocks(_) => Changes::TableFile(Unsorted::default()),
+            #[cfg(feature = "sim")]
+            Self::Memory(_) => self.changes(),
         }
     }
 
@@ -180,9 +199,23 @@ impl Database {
         }
     }
 
-    /// Writes all changes or none. They are durable after the next flush.
-    pub(crate) fn write(&self, changes: Changes) -> Result<(), Failure> {
+    /// Writes the changes and the rows that `sorted` passes, either all of them or none. They are durable after
+    /// the next flush. Those rows must be in the order of their names, and come after the names in `changes`.
+    pub(crate) fn write(
+        &self,
+        mut changes: Changes,
+        sorted: impl Fn(RowSink<'_>),
+    ) -> Result<(), Failure> {
+        if !matches!(changes, Changes::TableFile(_)) {
+            sorted(&mut |name, value| match value {
+                Some(value) => changes.put(name, value),
+                None => changes.delete(name),
+            });
+        }
         match (self, changes) {
+            (Self::Rocks(db), Changes::TableFile(first)) => {
+                table_file::write(db, &options(), first, sorted)
+            }
             (Self::Rocks(db), Changes::Rocks(batch)) => {
                 let mut how = WriteOptions::default();
                 how.disable_wal(true);

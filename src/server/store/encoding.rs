@@ -134,9 +134,9 @@ pub(crate) fn weight(record: &Record) -> usize {
         Record::Tombstone(_)
         | Record::LockDelay(_)
         | Record::NodeIndexes(_)
-        | Record::ServiceIndexes(_)
-        // The queue and the tables share the part, so it needs no more memory in the queue.
-        | Record::Staged(_) => SMALL,
+        | Record::ServiceIndexes(_) => SMALL,
+        // The database holds several copies of a part while it writes it.
+        Record::Staged(_) => 8 * base::limits::BACKUP_PART_BYTES,
         Record::Prepared(query) => query.text_bytes() + 4 * SMALL,
         Record::Coordinate(_) => 2 * SMALL,
     }

@@ -184,8 +184,8 @@ impl Engine {
     pub(crate) fn write(&self, batches: &[Batch]) -> Result<(), Fault> {
         failpoint!("persist.write.before", Fault::new);
         let Some(last) = batches.last() else { return Ok(()) };
-        let mut changes = self.db.changes();
         let wiped = batches.iter().rposition(|batch| batch.wiped);
+        let mut changes = if wiped.is_some() { self.db.large_changes() } else { self.db.changes() };
         if wiped.is_some() {
             changes.delete_range(&TABLES_RANGE);
         }
@@ -193,18 +193,18 @@ impl Engine {
             changes.put(CLUSTER_ROW, &codec::encode(&id));
         }
         add_spaces(batches, &mut changes);
-        let mut value = Vec::new();
-        newest_changes(&batches[wiped.unwrap_or(0)..], |name, record| match record {
-            Some(record) => {
-                value.clear();
-                encoding::put_value(record, &mut value);
-                changes.put(name, &value);
-            }
-            None => changes.delete(name),
-        });
         changes.put(COUNTERS_ROW, &codec::encode(&last.counters));
         changes.put(POSITION_ROW, &codec::encode(&last.position));
-        self.put(changes)
+        let written = self.db.write(changes, |set| {
+            let mut value = Vec::new();
+            newest_changes(&batches[wiped.unwrap_or(0)..], |name, record| {
+                let Some(record) = record else { return set(name, None) };
+                value.clear();
+                encoding::put_value(record, &mut value);
+                set(name, Some(&value));
+            });
+        });
+        written.map_err(|error| Fault::at("write", &self.path, error))
     }
 
     /// Writes the log position without any rows.
@@ -219,7 +219,7 @@ impl Engine {
     }
 
     fn put(&self, changes: Changes) -> Result<(), Fault> {
-        self.db.write(changes).map_err(|error| Fault::at("write", &self.path, error))
+        self.db.write(changes, |_| ()).map_err(|error| Fault::at("write", &self.path, error))
     }
 
     /// Makes all written changes durable.
@@ -279,7 +279,7 @@ fn add_spaces(batches: &[Batch], changes: &mut Changes) {
     }
 }
 
-/// Passes the newest change of each row in `batches` to `show`.
+/// Passes the newest change of each row in `batches` to `show`, in the order of their names.
 fn newest_changes(batches: &[Batch], mut show: impl FnMut(&[u8], Option<&Record>)) {
     // One buffer for all names is cheaper than an allocation for each name.
     let mut names = Vec::new();

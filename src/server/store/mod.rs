@@ -41,6 +41,7 @@ mod records;
 mod sessions;
 mod spaces;
 mod step;
+mod table_file;
 mod tables;
 mod txn;
 mod undo;

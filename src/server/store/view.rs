@@ -170,6 +170,13 @@ impl View {
         self.tables.read().kv.under(DATACENTERS_PREFIX).next().is_some()
     }
 
+    /// The id of the restore that has begun, and the number of its parts that are stored.
+    pub(crate) fn staged(&self) -> Option<(u64, usize)> {
+        let tables = self.tables.read();
+        let parts = tables.staged.parts();
+        Some((parts.first()?.id, parts.len()))
+    }
+
     /// All records, also those that [`Query::Backup`] leaves out, and the store's index.
     pub(crate) fn full_backup(&self) -> (Backup, Index) {
         copy_all(self.tables.read(), Scope::All)

@@ -21,4 +21,4 @@ mod tokens;
 
 pub use kind::LeftOut;
 pub use read::StateError;
-pub(super) use read::{is_consul_state, read};
+pub(super) use read::{Reader, is_consul_state};

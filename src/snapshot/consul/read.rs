@@ -1,6 +1,7 @@
 //! Reads all records of a state into a backup.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 
 use base::go_json::Fields;
 use base::limits::BODY_BYTES_MAX;
@@ -15,6 +16,7 @@ use super::kind::{
 use super::msgpack::{self, Packed, PackedExt as _, Unreadable};
 use super::record::{indexes, key, prepared_query, session, template_error};
 use super::{mesh, tokens};
+use crate::archive::ArchiveError;
 
 /// The fields of a service that are imported. The others are internal to Consul.
 const SERVICE_FIELDS: &[&str] = &[
@@ -61,22 +63,59 @@ pub(crate) fn is_consul_state(state: &[u8]) -> bool {
     state.starts_with(b"\x81\xa9LastIndex")
 }
 
-/// Reads a whole state. Fails if it is damaged; a record that the store would refuse is left out.
-pub(crate) fn read(state: &[u8]) -> Result<(Backup, LeftOut), StateError> {
-    let mut rest = state;
-    let mut import = Import::default();
-    let broken = |rest: &[u8], what| StateError { at: state.len() - rest.len(), what };
-    (_, rest) = read_value(rest).map_err(|what| broken(rest, what))?;
-    while let Some((byte, after)) = rest.split_first() {
-        let fail = |what| broken(rest, what);
-        let kind = kind(*byte).ok_or_else(|| fail(format!("unknown kind of record {byte}")))?;
-        let (record, after) = read_value(after).map_err(fail)?;
-        import
-            .record(kind, &record)
-            .map_err(|what| fail(format!("record of kind {byte}: {what}")))?;
-        rest = after;
+/// Reads a state piece by piece. Fails if it is damaged; a record that the store would refuse is left out.
+pub(crate) struct Reader<R> {
+    content: R,
+    /// The next bytes of the state. They begin with a record.
+    window: Vec<u8>,
+    /// The position of the window in the state.
+    position: usize,
+    import: Import,
+}
+
+impl<R: Read> Reader<R> {
+    /// Each record that begins in the first half of the window ends in the window.
+    const WINDOW_BYTES: usize = 2 * (BODY_BYTES_MAX + 2);
+
+    /// Reads the header.
+    pub(crate) fn new(content: R) -> Result<Self, ArchiveError> {
+        let mut reader =
+            Self { content, window: Vec::new(), position: 0, import: Import::default() };
+        reader.advance(0)?;
+        let rest = read_value(&reader.window).map_err(|what| StateError { at: 0, what })?.1.len();
+        reader.advance(reader.window.len() - rest)?;
+        Ok(reader)
     }
-    Ok(import.finish())
+
+    /// Reads some records, and returns the keys among them. `None` at the end.
+    pub(crate) fn next_keys(&mut self) -> Result<Option<Vec<KvEntry>>, ArchiveError> {
+        let mut used = 0;
+        while used < Self::WINDOW_BYTES / 2
+            && let Some((byte, after)) = self.window[used..].split_first()
+        {
+            let fail = |what| StateError { at: self.position + used, what };
+            let kind = kind(*byte).ok_or_else(|| fail(format!("unknown kind of record {byte}")))?;
+            let (record, after) = read_value(after).map_err(fail)?;
+            self.import
+                .record(kind, &record)
+                .map_err(|what| fail(format!("record of kind {byte}: {what}")))?;
+            used = self.window.len() - after.len();
+        }
+        self.advance(used)?;
+        Ok((used > 0).then(|| std::mem::take(&mut self.import.backup.kv)))
+    }
+
+    /// Returns the other records that were read.
+    pub(crate) fn finish(self) -> (Backup, LeftOut) {
+        self.import.finish()
+    }
+
+    fn advance(&mut self, bytes: usize) -> std::io::Result<()> {
+        self.window.drain(..bytes);
+        self.position += bytes;
+        let room = Self::WINDOW_BYTES - self.window.len();
+        self.content.by_ref().take(room as u64).read_to_end(&mut self.window).map(drop)
+    }
 }
 
 /// Reads the first value. Also returns the bytes that follow it. The value may have at most
@@ -266,6 +305,32 @@ mod tests {
     use super::*;
 
     const HEADER: &[u8] = b"\x81\xa9LastIndex\x27";
+
+    fn read(state: &[u8]) -> Result<(Backup, LeftOut), StateError> {
+        let read = Reader::new(state).and_then(|mut reader| {
+            let mut kv = Vec::new();
+            while let Some(keys) = reader.next_keys()? {
+                kv.extend(keys);
+            }
+            let (others, left_out) = reader.finish();
+            Ok((Backup { kv, ..others }, left_out))
+        });
+        read.map_err(|error| match error {
+            ArchiveError::Consul(error) => error,
+            other => panic!("{other}"),
+        })
+    }
+
+    #[test]
+    fn a_state_may_be_longer_than_the_window() {
+        let lengths = [BODY_BYTES_MAX - 99, 1, BODY_BYTES_MAX - 99, 700_000, 1_500_000, 0, 900_000];
+        let mut state =
+            state(&lengths.map(|length| (2, json!({"Key": "k", "Value": "v".repeat(length)}))));
+        let keys = read(&state).unwrap().0.kv;
+        assert_eq!(keys.iter().map(|entry| entry.value.len()).collect::<Vec<_>>(), lengths);
+        state.push(200);
+        assert_eq!(read(&state).unwrap_err().at, state.len() - 1);
+    }
 
     /// A state with these records.
     fn state(records: &[(u8, Value)]) -> Vec<u8> {

@@ -2,16 +2,20 @@
 //!
 //! The command can be repeated. The cluster's state is restored only while the new cluster has no projects and no target.
 
+use std::fs::File;
 use std::io::IsTerminal as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use base::environment::all_variables;
 use base::time::wall_seconds;
+use cli_base::answer::Answer;
 use cli_base::api::Api;
 use cli_base::console::Console;
+use cli_base::payload::Payload;
 use cli_fleet::backup::{ask, read_target, recover};
 use cli_fleet::hosts::remove_all_but;
 use config::decode_text;
@@ -20,7 +24,7 @@ use engines::backups::{CLUSTER_TAG, ONLY_NAME, Repository, Restic};
 use fleet_types::backups::{BackupCommand, Target, age};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::Value;
-use snapshot::{SPACE_BYTES_MAX, unpack};
+use snapshot::{Source, unpack};
 use tokio::time::{Instant, sleep};
 
 use super::servers::PAUSE;
@@ -31,7 +35,8 @@ const IDENTITY_MAX: Duration = Duration::from_secs(30);
 /// The last backup of a cluster.
 pub(super) struct ClusterBackup {
     target: Target,
-    archive: Vec<u8>,
+    /// The file has no name any more.
+    archive: File,
     time: u64,
     /// The name that the cluster had. Other datacenters, policies and clients know it by this name.
     pub(super) datacenter: Option<String>,
@@ -63,7 +68,7 @@ impl ClusterBackup {
             let (last, content) =
                 (last.context("there is no backup of the cluster")?, restic.scratch().await?);
             restic.restore(&last.id, &content).await?;
-            anyhow::Ok((std::fs::read(content.join(ONLY_NAME))?, last.time()))
+            anyhow::Ok((File::open(content.join(ONLY_NAME))?, last.time()))
         };
         let read = Box::pin(read).await;
         std::fs::remove_dir_all(folder)?;
@@ -93,9 +98,9 @@ impl ClusterBackup {
                     "The cluster of this host has projects or keys, which a restore would replace"
                 );
             }
-            api.put("snapshot", &[], self.archive)
-                .await
-                .context("Error restoring the cluster's state")?;
+            let archive = Payload::file(Vec::new(), self.archive)?;
+            let answer = api.send(reqwest::Method::PUT, "snapshot", &[], archive).await;
+            answer.and_then(Answer::expect_ok).context("Error restoring the cluster's state")?;
             console.print(format_args!(
                 "The cluster has its state of {} ago.",
                 age(wall_seconds(), self.time)
@@ -139,8 +144,9 @@ impl ClusterBackup {
 }
 
 /// Only the nodes of servers count, because an external node keeps its datacenter when the cluster is renamed.
-fn datacenter_of(archive: &[u8]) -> Result<Option<String>> {
-    let state = unpack(archive, SPACE_BYTES_MAX, || ())?.backup;
+fn datacenter_of(archive: &File) -> Result<Option<String>> {
+    let source = Source::in_file(archive.try_clone()?, Arc::default(), || ());
+    let state = unpack(source, usize::MAX / 2)?.backup;
     let servers = state.services.iter().filter(|service| service.id == "consul");
     let nodes =
         servers.filter_map(|server| state.nodes.iter().find(|node| node.name == server.node));

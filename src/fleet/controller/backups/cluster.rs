@@ -76,7 +76,7 @@ impl Backups {
     pub(super) async fn save_cluster(&self, records: &Records) -> Result {
         let (restic, server) =
             (self.open_cluster(&records.state).await?, std::sync::Arc::clone(&self.server));
-        let archive = on_thread(move || Ok(server.archive())).await?;
+        let mut archive = on_thread(move || Ok(server.archive())).await?;
         let (mut lacking, mut result) = (assets(records), Ok(()));
         for tag in restic.snapshots().await?.iter().flat_map(|snapshot| &snapshot.tags) {
             if !matches!(lacking.get(tag), Some((_, Asset::Original { .. }))) {
@@ -95,7 +95,9 @@ impl Backups {
             }
         }
         let folder = restic.scratch().await?;
-        tokio::fs::write(folder.join(ONLY_NAME), archive).await?;
+        let path = folder.join(ONLY_NAME);
+        on_thread(move || Ok(std::io::copy(&mut archive, &mut std::fs::File::create(path)?)?))
+            .await?;
         restic
             .save(&folder, &[CLUSTER_TAG.to_owned()])
             .await

@@ -20,7 +20,7 @@ pub trait ThisServer: Send + Sync {
     /// The names of the hosts that have an identity.
     fn hosts(&self) -> Vec<String>;
     /// The full backup of the cluster, as an archive. This blocks.
-    fn archive(&self) -> Vec<u8>;
+    fn archive(&self) -> Box<dyn std::io::Read + Send>;
     /// A new random secret.
     fn secret(&self) -> String;
 }

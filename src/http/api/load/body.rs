@@ -12,6 +12,7 @@ use base::{limits, time};
 use futures::{FutureExt as _, StreamExt as _};
 use http_server::quota::{Quota, Reserved};
 use serde_json::Value;
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
 use super::offload;
@@ -39,8 +40,7 @@ impl Call {
     /// Reads the whole body. Fails as soon as the server knows that the body has more than `max`
     /// bytes. The error then names the `setting` that raises this limit.
     pub(crate) async fn body(&mut self, max: usize, setting: &str) -> Result<Bytes, Failure> {
-        let length = self.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-        let length = length.and_then(|text| text.parse::<u64>().ok());
+        let length = self.body_length();
         let mut chunks = std::mem::take(self.body.get_mut()).into_data_stream();
         if let Some(bytes) = length.filter(|bytes| *bytes > max as u64) {
             self.permit = None;
@@ -66,6 +66,42 @@ impl Call {
             }
             Err(Unread::Failed(failure)) => Err(failure),
         }
+    }
+
+    /// The length that the client has announced for the body.
+    pub(crate) fn body_length(&self) -> Option<u64> {
+        self.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+    }
+
+    /// Copies the body to a file, and returns its length. It may take any time while bytes keep arriving.
+    /// `admit` gets the number of bytes that have arrived, first 0, and may refuse the body.
+    pub(crate) async fn body_to_file(
+        &mut self,
+        file: &mut tokio::fs::File,
+        mut admit: impl FnMut(u64) -> Result<(), Failure>,
+    ) -> Result<u64, Failure> {
+        let mut chunks = std::mem::take(self.body.get_mut()).into_data_stream();
+        let unwritten =
+            |error| Failure::internal(format!("cannot store the request's body: {error}"));
+        let began = time::now();
+        let mut read = 0;
+        self.permit = None;
+        loop {
+            if let Err(refusal) = admit(read as u64) {
+                if read > 0 || !self.headers.contains_key(EXPECT) {
+                    discard(&mut chunks).await;
+                }
+                return Err(refusal);
+            }
+            let next = next_in_time(&mut chunks, began, read, limits::BODY_SPEED_MIN).await?;
+            let Some(chunk) = next else { break };
+            let chunk = chunk.map_err(|error| Failure::unread(&error))?;
+            file.write_all(&chunk).await.map_err(unwritten)?;
+            read += chunk.len();
+        }
+        file.flush().await.map_err(unwritten)?;
+        self.permit = self.find_permit()?;
+        Ok(read as u64)
     }
 
     /// Reads the whole body and parses it as JSON.
@@ -101,7 +137,8 @@ async fn read(
         } else {
             waits();
             let began = *began.get_or_insert_with(time::now);
-            next_in_time(chunks, began, read, max).await.map_err(Unread::Failed)?
+            let pace = limits::BODY_SPEED_MIN.max(max as u64 / limits::BODY_TIME_MAX.as_secs());
+            next_in_time(chunks, began, read, pace).await.map_err(Unread::Failed)?
         };
         let Some(chunk) = next else { break };
         let chunk = chunk.map_err(|error| Unread::Failed(Failure::unread(&error)))?;
@@ -134,14 +171,13 @@ async fn read(
 
 /// Waits for the next piece of a body. `began` is when the request first waited for its body, and
 /// `read` is how many bytes have arrived. Returns `Ok(None)` at the end of the body. Fails after a
-/// long pause, and if the body as a whole arrives too slowly.
+/// long pause, and if the body as a whole arrives at less than `pace` bytes a second.
 async fn next_in_time(
     chunks: &mut BodyDataStream,
     began: Instant,
     read: usize,
-    max: usize,
+    pace: u64,
 ) -> Result<Option<Result<Bytes, axum::Error>>, Failure> {
-    let pace = limits::BODY_SPEED_MIN.max(max as u64 / limits::BODY_TIME_MAX.as_secs());
     let allowed = limits::BODY_GRACE + std::time::Duration::from_secs(read as u64 / pace);
     let pause_ends = time::now() + limits::BODY_PAUSE_MAX;
     let next = tokio::time::timeout_at(pause_ends.min(began + allowed), chunks.next()).await;
