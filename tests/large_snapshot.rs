@@ -29,6 +29,7 @@ async fn server() -> Agent {
 
 /// Runs `portolan snapshot`, and checks the server's peak of memory since its start.
 async fn run(server: &Agent, args: [&str; 2], data_bytes: usize) {
+    let peak_of_start = server.memory("VmHWM").expect("it runs");
     let began = Instant::now();
     let (code, text) = server.command(&["snapshot", args[0], args[1]]).await;
     assert_eq!(code, 0, "{text}");
@@ -41,7 +42,8 @@ async fn run(server: &Agent, args: [&str; 2], data_bytes: usize) {
     until("the server has ended", LIMIT, has_ended).await;
     let extra = peak.saturating_sub(data_bytes);
     println!("{text}{}: {took:.1?}, {} MiB beyond the data", args[0], extra >> 20);
-    assert!(extra < EXTRA_BYTES_MAX);
+    // What the start has taken is not due to the snapshot.
+    assert!(peak < data_bytes.max(peak_of_start) + EXTRA_BYTES_MAX);
 }
 
 async fn start_again(server: &mut Agent) {
