@@ -1,7 +1,7 @@
 //! Imports the state from a snapshot that Consul saved, in the format of Consul 1.8.7.
 //!
 //! The state is a header, followed by records. Each record is one byte for its type, and then its
-//! value in MessagePack. Start reading with [`read()`]. Records that Portolan doesn't support are
+//! value in MessagePack. Start reading with [`Reader`]. Records that Portolan doesn't support are
 //! not imported, but counted by type and reported, see [`LeftOut`]. An unknown type or any damage
 //! fails the whole import, so that a state is never restored only in part.
 //!
