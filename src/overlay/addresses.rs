@@ -83,6 +83,7 @@ impl Overlay {
             if let Some(address) = found? {
                 return Ok(address);
             }
+            let _claiming = self.inner.claiming.read().await;
             match fixed {
                 Some(address) => self.claim_fixed(network, address).await.map_err(|why| {
                     format!("{} can't be used: {why}", show(network, family, address))
@@ -171,8 +172,8 @@ impl Overlay {
         }
     }
 
-    /// Gives a block back if no container of this host has an address there. After an error, the block
-    /// stays, and its turn comes again when it has been idle for long enough.
+    /// Gives a block back if no container of this host has an address there. After an error, its turn
+    /// comes again when it has been idle for long enough, or when another host asks for it.
     pub(super) async fn give_back(&self, network: u32, block: Ipv4Net) -> Result<(), String> {
         let directory = self.directory();
         // First, so that the deletion can't find an entry that this host adds meanwhile.

@@ -37,6 +37,12 @@ impl Owners<'_> {
         self.owner(block) == Some(self.host)
     }
 
+    /// The blocks of this host, with their records.
+    pub(super) fn own(&self) -> impl Iterator<Item = (Ipv4Net, &Stored<Raw>)> {
+        let all = self.entries.iter().map(|(block, record)| (*block, record));
+        all.filter(|(block, _)| self.is_own(*block))
+    }
+
     fn singles_in(&self, block: Ipv4Net) -> impl Iterator<Item = Ipv4Addr> {
         let inside = self.entries.keys().filter(move |it| is_single(**it) && block.contains(*it));
         inside.map(Ipv4Net::addr)

@@ -57,6 +57,8 @@ pub(super) struct Inner {
     pub(super) hosts: watch::Sender<Option<BTreeMap<String, HostRecord>>>,
     /// Locked from reading `state` until the kernel is equal to it.
     pub(super) kernel_lock: tokio::sync::Mutex<()>,
+    /// Shared by all who take a block in the store, until `state` has that block too.
+    pub(super) claiming: tokio::sync::RwLock<()>,
     /// Notified when the list of networks changes.
     pub(super) networks_changed: Notify,
     /// Whether the networks in `state` were read from the store since the start.
@@ -93,6 +95,7 @@ impl Overlay {
             engine: EngineState::default(),
             hosts: watch::Sender::new(None),
             kernel_lock: tokio::sync::Mutex::default(),
+            claiming: tokio::sync::RwLock::default(),
             networks_changed: Notify::new(),
             has_read: AtomicBool::new(false),
             knows_stage: watch::Sender::new(false),

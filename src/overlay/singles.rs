@@ -219,7 +219,7 @@ impl Overlay {
         wanted: Option<Ipv4Addr>,
     ) -> std::result::Result<(), String> {
         let Some(address) = self.change(|state| state.spare(network, wanted))? else {
-            return Ok(());
+            return self.give_up_forgotten(network, wanted).await.map_err(|error| text(&error));
         };
         let blocks = self.state().blocks.remove(&network).unwrap_or_default();
         if blocks.contains(&address.into()) {
@@ -239,5 +239,27 @@ impl Overlay {
             directory.transact(vec![is_own, single]).await
         };
         cut_out.await.map(drop).map_err(|error| text(&error))
+    }
+
+    /// Gives up this single address, or all of them, if only the store still counts it as this host's.
+    ///
+    /// A host forgets an address before it tells the store, and that step may fail or be undone by
+    /// [`confirm_blocks`](Self::confirm_blocks).
+    async fn give_up_forgotten(&self, network: u32, wanted: Option<Ipv4Addr>) -> Result<()> {
+        // The store is read first. A later claim changes the version, so that its block stays.
+        let owners = self.directory().owners(network, self.host()).await?;
+        let Ok(state) = self.inner.claiming.try_write().map(|_alone| self.state()) else {
+            return Ok(());
+        };
+        for (block, record) in owners.own() {
+            let is_needed = state.blocks.get(&network).is_some_and(|known| known.contains(&block))
+                || state.given_out(network).any(|address| block.contains(&address));
+            // A host that has lost its journal may have containers that it does not know of.
+            let was_known = is_single(block) && state.singles.contains(&(network, block.addr()));
+            if was_known && !is_needed && wanted.is_none_or(|address| block.contains(&address)) {
+                self.directory().give_back(network, block, record).await?;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Decides who is alive: the leader's heartbeats, and the elections after it stops answering.
+//! Decides which servers are alive: the leader's heartbeats, and the elections after it stops answering.
 //!
 //! A slow node must not be treated as a dead one. So a heartbeat needs no disk and doesn't wait for
 //! the previous one, every answer counts however late it is, and the timeouts follow the measured
