@@ -20,6 +20,7 @@ pub mod model;
 pub mod netlink;
 pub mod netns;
 pub mod nftables;
+pub mod pauses;
 pub mod proxy;
 pub mod rfc3339;
 pub mod seal;

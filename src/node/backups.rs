@@ -8,6 +8,7 @@ use base::lifecycle::Tasks;
 use client::Rejection;
 use controller::Admin;
 use controller::backups::{Backups, ThisServer};
+use host::volumes::Gate;
 use overlay::{Overlay, Standing};
 use server::replica::Replica;
 use snapshot::{Peers, SavedSpace};
@@ -79,22 +80,34 @@ pub(super) fn start(
 
 /// After a boot, the Engine starts containers by itself. On a host whose services may have been restored elsewhere
 /// meanwhile, they wait until a server has said whether the host is still a member.
-pub(super) fn hold_containers(local: &LocalNode, overlay: &Overlay, tasks: &Tasks) {
+pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, tasks: &Tasks) {
     if !host::volumes::Backups::were_made(&local.data_dir) {
         return;
     }
-    let (identity, overlay, began) = (local.identity.clone(), overlay.clone(), base::time::now());
-    overlay.set_standing(Standing::Asking);
+    let identity = local.identity.clone();
+    let overlay = overlay.cloned();
+    let set_standing =
+        move |standing| overlay.iter().for_each(|overlay| overlay.set_standing(standing));
+    let gate = Gate::in_folder(&local.data_dir);
+    let began = base::time::now();
+    set_standing(Standing::Asking);
     tasks.spawn_until_shutdown(async move {
         let is_confirmed = || identity.report().is_none_or(|report| report.is_confirmed);
         while !is_confirmed() && !is_removed(&identity) && began.elapsed() < HOLD_MAX {
             sleep(HOLD_PAUSE).await;
         }
-        overlay.set_standing(if is_removed(&identity) {
-            Standing::Removed
-        } else {
-            Standing::Member
-        });
+        if is_removed(&identity) {
+            return set_standing(Standing::Removed);
+        }
+        set_standing(Standing::Member);
+        let was_closed = gate.open().inspect_err(
+            |error| tracing::warn!(%error, "containers outside networks may not start"),
+        );
+        if was_closed.unwrap_or(false) {
+            while !docker::engine_runs() || Box::pin(gate.start_waiting()).await.is_err() {
+                sleep(PAUSE).await;
+            }
+        }
     });
 }
 

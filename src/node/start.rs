@@ -273,8 +273,8 @@ fn start_networking(
     });
     // This comes first, so that no container starts without it.
     let dns = docker.dns.then(|| dns.start(overlay.as_ref())).flatten();
+    super::backups::hold_containers(local, overlay.as_ref(), tasks);
     if let Some(overlay) = &overlay {
-        super::backups::hold_containers(local, overlay, tasks);
         overlay.start(tasks);
         overlay.encrypt_traffic(local.identity.for_traffic(), tasks);
         overlay.observe_hosts(names::gossip_ports(core.gossip.clone()), tasks);

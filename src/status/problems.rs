@@ -155,6 +155,7 @@ impl Report {
         }
         let others = self.of_networks.iter().chain(self.of_projects.iter().flatten()).cloned();
         problems.extend(self.problems_of_hosts().chain(others).map(critical));
+        problems.extend(reported_warnings(&self.warnings));
         let failed = self.deployments.iter().filter_map(|(project, last)| last.failure(project));
         problems.extend(failed.map(|text| warning(Cause::DeploymentFailed { text })));
         problems

@@ -70,6 +70,8 @@ pub struct Report {
     pub(crate) deployments: BTreeMap<String, LastDeployment>,
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
+    /// The problems of projects with which nothing fails yet.
+    pub warnings: Vec<String>,
     /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
     pub etcd: Option<fleet_types::etcd::EtcdUsage>,
     /// What ZooKeeper's tree uses, if the agent is a server that has the port or a tree.
@@ -130,7 +132,7 @@ impl Report {
             (problems_of_networks(api).await, datacenters::read(api, &members).await)
         };
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
-        let (of_projects, Summary { deployments, backups, .. }) =
+        let (of_projects, Summary { deployments, backups, warnings, .. }) =
             if may_deploy && !leader.is_empty() {
                 read_projects(api).await
             } else {
@@ -143,6 +145,7 @@ impl Report {
             of_projects,
             deployments,
             backups,
+            warnings,
             etcd: agent.etcd,
             zookeeper: agent.zookeeper,
             datacenters,
@@ -181,10 +184,10 @@ async fn problems_of_networks<S: Source>(api: &S) -> Vec<Cause> {
 /// What is wrong in the projects, if this client may know that, and their summary.
 async fn read_projects(api: &impl Source) -> (Option<Vec<Cause>>, Summary) {
     match api.projects().await {
-        Ok(Some(summary)) => (
-            Some(summary.problems.iter().cloned().map(|text| Cause::Reported { text }).collect()),
-            summary,
-        ),
+        Ok(Some(summary)) => {
+            let critical = summary.problems.iter().filter(|text| !summary.warnings.contains(text));
+            (Some(critical.cloned().map(|text| Cause::Reported { text }).collect()), summary)
+        }
         Ok(None) => (None, Summary::default()),
         Err(error) => (
             Some(vec![Cause::ProjectsUnreadable { why: format!("{error:#}") }]),

@@ -68,6 +68,10 @@ async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
         // Only one seed in ten tests each of these protocols.
         return simulate(search, search.from..search.from + 10 * search.seeds, bug).await;
     }
+    if bug.files.contains("/backups/") {
+        // The simulation makes no backups.
+        return test(search, bug.number);
+    }
     if is_in_scheduler(bug) {
         return simulate(search, search.from..end, bug).await;
     }

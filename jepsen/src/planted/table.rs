@@ -324,6 +324,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "acknowledged write lost",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B44",
+        description: "a doubtful backup pushes good ones out",
+        files: "src/fleet/planner/backups/retention.rs",
+        symptom: "the last good backup is deleted",
+        expected: &[Layer::Unit],
+    },
+    Bug {
+        number: "B45",
+        description: "a restore orders backups by their times",
+        files: "src/fleet/planner/backups/selection.rs",
+        symptom: "after a jump of the clock, an older backup is restored",
+        expected: &[Layer::Unit],
+    },
+    Bug {
+        number: "B46",
+        description: "a restored cluster writes into the repository of its source",
+        files: "src/fleet/planner/backups/repositories.rs",
+        symptom: "two clusters mix their backups",
+        expected: &[Layer::Unit],
+    },
 ];
 
 #[cfg(test)]

@@ -42,6 +42,8 @@ pub enum Feature {
     ZooKeeper,
     /// Renewals that the leader confirms from memory, and the request for [`ServerConditions`](super::ServerConditions).
     SlowServers,
+    /// Histories of backups, with their numbers, their damage and their tests.
+    BackupHistories,
 }
 
 impl Feature {
@@ -57,7 +59,7 @@ impl Feature {
             Self::Spaces => 7,
             Self::Datacenters => 8,
             Self::ZooKeeper => 9,
-            Self::SlowServers => 10,
+            Self::SlowServers | Self::BackupHistories => 10,
         }
     }
 

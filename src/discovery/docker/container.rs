@@ -130,6 +130,7 @@ impl Container {
             variable.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
         });
         let state = found.state.unwrap_or_default();
+        let health = state.health.as_ref().and_then(|found| health(&id, found));
         Self {
             id,
             name,
@@ -140,7 +141,7 @@ impl Container {
             labels,
             ports,
             runs: runs(&state),
-            health: state.health.as_ref().and_then(health),
+            health,
             is_balanced_to: None,
             sandbox,
             process: state.pid.filter(|process| *process > 0),
@@ -182,9 +183,10 @@ fn runs(state: &ContainerState) -> bool {
 }
 
 /// A container without a health check has the status `none`, or no status at all.
-fn health(health: &Health) -> Option<(CheckStatus, String)> {
+fn health(id: &str, health: &Health) -> Option<(CheckStatus, String)> {
     let status = match health.status? {
         HealthStatusEnum::HEALTHY => CheckStatus::Passing,
+        HealthStatusEnum::UNHEALTHY if base::pauses::is_excused(id) => CheckStatus::Passing,
         HealthStatusEnum::STARTING | HealthStatusEnum::UNHEALTHY => CheckStatus::Critical,
         HealthStatusEnum::NONE | HealthStatusEnum::EMPTY => return None,
     };

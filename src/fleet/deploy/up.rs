@@ -122,6 +122,13 @@ impl<'a> Up<'a> {
         if is_old && deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
             return Err(DeployError::BackupsUnknown.into());
         }
+        let knows_tests =
+            snapshot.hosts.hosts.values().any(|view| has_restic(&view.host).is_some());
+        let mut rules =
+            deployment.services.values().filter_map(|own| own.service.upkeep.backup.as_ref());
+        if !knows_tests && rules.any(|rule| rule.test.is_some()) {
+            return Err(DeployError::BackupsUnknown.into());
+        }
         let mut routes = deployment.services.values().flat_map(|own| &own.service.routes);
         if !snapshot.hosts.knows_route_options
             && routes.any(fleet_types::ingress::Route::has_options)
@@ -136,6 +143,9 @@ impl<'a> Up<'a> {
             }
         }
         deployment.orphans = snapshot.orphans(self.files, remove_orphans, notify);
+        for warning in backup_warnings(snapshot, &deployment) {
+            notify(Notice::Warning(&warning));
+        }
         Ok(ChangeRequest::new(&self.selected.name, Change::Up(Box::new(deployment)), manner))
     }
 
@@ -153,6 +163,36 @@ impl<'a> Up<'a> {
         deployment.needs_health = options.needs_health;
         deployment.wait_seconds = options.wait_seconds;
     }
+}
+
+fn has_restic(host: &fleet_types::Host) -> Option<bool> {
+    host.files.as_ref()?.has_restic
+}
+
+/// A warning for each backup that the deployment ends, and one if hosts can't make the others.
+fn backup_warnings(snapshot: &FleetSnapshot, deployment: &Deployment) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, old) in snapshot.stored.iter().flat_map(|view| &view.project.services) {
+        let new = deployment.services.get(name).filter(|_| !deployment.keep.contains(name));
+        let lacks_rule = new.is_some_and(|new| new.service.upkeep.backup.is_none());
+        if old.upkeep.backup.is_some() && (lacks_rule || deployment.orphans.contains(name)) {
+            warnings.push(format!(
+                "{name} loses its x-backup, and gets no further backup; the earlier ones stay"
+            ));
+        }
+    }
+    let lacking =
+        snapshot.hosts.hosts.iter().filter(|(_, view)| has_restic(&view.host) == Some(false));
+    let lacking: Vec<_> = lacking.map(|(name, _)| name.as_str()).collect();
+    if !lacking.is_empty()
+        && deployment.services.values().any(|own| own.service.upkeep.backup.is_some())
+    {
+        warnings.push(format!(
+            "x-backup needs the program restic, which is missing on {}",
+            lacking.join(", ")
+        ));
+    }
+    warnings
 }
 
 /// A warning for each protected route that the deployment opens, as an outdated file would.

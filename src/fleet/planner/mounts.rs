@@ -1,9 +1,10 @@
 //! Finds the paths of the home host that a service mounts (pure).
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fleet_types::Service;
+use fleet_types::backups::{Part, Saved};
 use fleet_types::template::Template;
 use serde_json::Value;
 
@@ -30,7 +31,7 @@ pub(crate) fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
 }
 
 /// The paths of its host that a container mounts, each with whether it may write there.
-pub(crate) fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
+pub fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> {
     let binds = binds(template).map(|bind| (bind.source, bind.is_writable));
     let bound = template.volumes.values().filter_map(|volume| folder_of(&volume.options));
     let is_data = |path: &str| {
@@ -45,6 +46,48 @@ pub(crate) fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, 
 pub(crate) fn source_of<'a>(template: &'a Template, target: &str) -> Option<&'a str> {
     let found = binds(template).find(|bind| bind.target == target && bind.source.starts_with('/'));
     found.map(|bind| bind.source)
+}
+
+/// The volumes and paths that a container mounts, by their paths in it. Anonymous volumes are left out.
+pub fn mounted_parts(template: &Template) -> BTreeMap<String, MountedPart> {
+    let long = template.request.get("HostConfig").and_then(|host| host.get("Mounts")?.as_array());
+    let volumes =
+        long.into_iter().flatten().filter(|mount| mount["Type"] == "volume").filter_map(|mount| {
+            let inside = mount["VolumeOptions"]["Subpath"].as_str().unwrap_or_default();
+            Some((mount["Source"].as_str()?, mount["Target"].as_str()?, inside))
+        });
+    let all = binds(template).map(|bind| (bind.source, bind.target, "")).chain(volumes);
+    let all = all.filter(|(source, ..)| !source.is_empty()).map(|(source, target, inside)| {
+        let part = match template.volumes.get(source).and_then(|volume| folder_of(&volume.options))
+        {
+            Some(folder) => Part::Path(folder.to_owned()),
+            None if source.starts_with('/') => Part::Path(source.to_owned()),
+            None => Part::Volume(source.to_owned()),
+        };
+        (target.to_owned(), MountedPart { part, inside: inside.into() })
+    });
+    all.collect()
+}
+
+/// A volume or a path, or something in it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountedPart {
+    /// The volume or the path.
+    pub part: Part,
+    /// The relative path in that. It is empty for the whole.
+    pub inside: PathBuf,
+}
+
+impl MountedPart {
+    /// The same place, named by a part of this backup. `None` if the backup lacks it.
+    pub fn within(&self, saved: &Saved) -> Option<Self> {
+        let (part, _) = saved.parts.iter().find(|(part, _)| part.covers(&self.part))?;
+        let between = match (part, &self.part) {
+            (Part::Path(outer), Part::Path(inner)) => Path::new(inner).strip_prefix(outer).ok()?,
+            _ => Path::new(""),
+        };
+        Some(Self { part: part.clone(), inside: between.iter().chain(&self.inside).collect() })
+    }
 }
 
 /// A mount of a path, or in the short form also of a volume.

@@ -65,6 +65,8 @@ pub enum Problem {
     VolumeTwin { project: String, volume: String, host: String, twin_host: String },
     /// A job for backups has failed, or else is late.
     Backup { job: String, failure: Option<String> },
+    /// The last backup of a service is doubtful or gone.
+    BackupWarning { job: String, warning: String },
     /// A webhook doesn't accept alerts.
     Webhook { name: String, why: String },
     /// Something is wrong with a route.
@@ -124,6 +126,7 @@ impl Problem {
             | Self::DiskFull { .. }
             | Self::VolumesHeld { .. }
             | Self::Backup { .. }
+            | Self::BackupWarning { .. }
             | Self::Webhook { .. }
             | Self::Ingress(_) => None,
         }
@@ -220,6 +223,7 @@ impl fmt::Display for Problem {
                  that name, which may be empty. A script on {twin_host} gets that one; \
                  \"portolan volume rm -host {twin_host} {volume}\" deletes it"
             ),
+            Self::BackupWarning { job, warning } => write!(f, "{job} {warning}"),
             Self::Backup { job, failure: Some(why) } => write!(f, "{job} has failed: {why}"),
             Self::Backup { job, failure: None } => write!(f, "{job} is late"),
             Self::Webhook { name, why } => write!(f, "the webhook {name} gets no alerts: {why}"),

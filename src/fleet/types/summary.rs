@@ -27,6 +27,9 @@ pub struct Summary {
     pub restarting: usize,
     /// The first problems, each in a sentence.
     pub problems: Vec<String>,
+    /// Those of them with which nothing fails yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
     /// What has become of the newest version of each project.
@@ -94,7 +97,13 @@ impl Summary {
     /// Puts the sentences of these problems into the summary.
     #[must_use]
     pub fn with_problems(self, problems: &[Problem]) -> Self {
-        Self { problems: problems.iter().map(ToString::to_string).collect(), ..self }
+        let warnings =
+            problems.iter().filter(|problem| matches!(problem, Problem::BackupWarning { .. }));
+        Self {
+            warnings: warnings.map(ToString::to_string).collect(),
+            problems: problems.iter().map(ToString::to_string).collect(),
+            ..self
+        }
     }
 
     /// Returns a summary without sentences, and the first problems.

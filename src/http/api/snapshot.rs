@@ -181,6 +181,9 @@ pub(super) async fn restore(mut call: Call) -> Outcome {
         received.unpack(&call.options.data_dir)?;
     let keeper = keeper_of_tokens(&call).cloned();
     let Allowed { tokens, is_all, warning } = keep_allowed(&call, &mut backup)?;
+    if let Some(backups) = &call.common.guards.backups {
+        Box::pin(backups.adopt(&mut backup)).await?;
+    }
     let keys = keys.parts().map_err(Unavailable::from)?.map(|part| Ok(part?));
     let parts = backup.parts(BACKUP_PART_BYTES).into_iter().map(Ok).chain(keys);
     drop(backup);

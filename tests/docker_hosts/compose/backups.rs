@@ -9,7 +9,7 @@ x-all: &all
 services:
   db: {<<: *all, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['data:/data'], x-backup: {keep: {last: 1}, max_pause: '${PAUSE:-1m}'}}
   queue: {<<: *all, volumes: [/data], x-backup: {stop: true}}
-  dump: {<<: *all, volumes: ['other:/data'], x-backup: {command: cat /data/row}}
+  dump: {<<: *all, network_mode: host, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['other:/data'], x-backup: {command: cat /data/row | cat}}
 volumes: {data: {}, other: {}}
 ";
 const ROWS: &str =
@@ -44,13 +44,17 @@ fn another_host_keeps_the_backups_and_takes_the_services_over() {
     assert_eq!(app.shell("portolan backup ls db | grep -c app/db").stdout, "1");
 
     restore_in_place(&app, h2);
+    restore_one_file(&app);
     lose_the_host(&app, h2);
 }
 
 fn restore_in_place(app: &Project<'_>, h2: &Host) {
     write(app, "later");
-    app.fails("portolan backup restore db", &["Nothing has changed", "-yes"]);
-    app.shell("for service in db queue dump; do portolan backup restore -yes $service; done");
+    app.fails(
+        "portolan backup restore db",
+        &["replace app_data", "stop app/db", "Nothing has changed", "-yes"],
+    );
+    app.shell("portolan backup restore -yes app");
     assert_eq!(app.shell(ROWS).stdout, "saved saved");
     let old =
         "docker run --rm -v $(docker volume ls -qf name=app_data.old):/old box:1 cat /old/row";
@@ -58,13 +62,31 @@ fn restore_in_place(app: &Project<'_>, h2: &Host) {
     assert_eq!(std::fs::read(h2.file("agent/backups/app-dump.output")).unwrap(), b"saved\n");
 }
 
+fn restore_one_file(app: &Project<'_>) {
+    app.fails(
+        "portolan backup restore -dry-run -path /data/new db",
+        &["has no file or folder new"],
+    );
+    app.shell("compose exec -T db sh -c 'echo later | tee /data/row /data/new'; portolan backup restore -yes -path /data/row db");
+    assert_eq!(
+        app.shell("compose exec -T db cat /data/row /data/new | xargs").stdout,
+        "saved later"
+    );
+    assert_eq!(
+        app.shell("portolan backup restore -path /data/row -to out queue >&2; cat out/row").stdout,
+        "saved"
+    );
+}
+
 fn lose_the_host(app: &Project<'_>, h2: &Host) {
     app.fails("portolan node rm -restore -yes h2", &["h2 is up"]);
-    let starts = || h2.run("docker run --rm -v app_data:/data box:1 wc -l /data/starts").stdout;
+    let starts = || {
+        h2.run("docker run --rm -v app_data:/data -v app_other:/other box:1 wc -l /data/starts /other/starts").stdout
+    };
     let before = starts();
     h2.power_off();
     app.fails(
-        "portolan node rm -restore h2",
+        "portolan node rm -restore -yes h2",
         &["app/db can't come back", "node.labels.data", "Nothing has changed"],
     );
     app.fails(
@@ -83,5 +105,5 @@ fn lose_the_host(app: &Project<'_>, h2: &Host) {
         "docker volume inspect app_data; test -z \"$(docker ps -aq)\"",
         seconds(30),
     );
-    assert_eq!(starts(), before, "the database has run on the lost host");
+    assert_eq!(starts(), before, "a service has run on the lost host");
 }

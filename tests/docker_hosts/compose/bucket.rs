@@ -103,7 +103,11 @@ fn a_database_comes_back_from_a_bucket() {
     h1.power_off();
     let new = pg.on(h3);
     assert_is_back(&new, "the loss of all hosts", &prepare_rebuild(&new));
-    assert!(new.shell("portolan backup check").contains("the check of the backups of h2"));
+    assert!(new.shell("portolan backup check").contains("the check of the backups of the cluster"));
+    assert!(
+        new.shell("restic -r $URL/cluster-2 dump --tag lineage latest /content")
+            .contains(r#""parent":1"#)
+    );
     let password = std::fs::read_to_string(password).unwrap();
     for log in hosts.all().iter().map(Host::agent_log) {
         assert!(!log.contains(SECRET) && !log.contains(password.trim()));

@@ -3,6 +3,7 @@
 mod addresses;
 mod alerts;
 mod authority;
+mod backup_faults;
 mod backups;
 mod bucket;
 mod commands;

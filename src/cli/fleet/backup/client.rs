@@ -26,15 +26,32 @@ pub(super) async fn named(api: &Api, name: &str) -> Result<Vec<String>> {
         return Ok(vec![name.to_owned()]);
     }
     let all: Vec<ServiceBackup> = ask(api, &BackupCommand::Services).await?;
-    let all =
-        all.into_iter().filter(|own| own.every.is_some() || own.last.is_some()).map(|own| own.name);
-    let found: Vec<_> = all.filter(|own| own.split('/').any(|part| part == name)).collect();
+    let mut found: Vec<_> =
+        all.into_iter().filter(|own| own.name.split('/').any(|part| part == name)).collect();
+    // A service without backups of its own may have those of its earlier name.
+    let has_backups = |own: &ServiceBackup| own.every.is_some() || own.last.is_some();
+    if found.iter().any(has_backups) {
+        found.retain(has_backups);
+    }
     if found.is_empty() {
         bail!(
-            "No deployed project or service {name} has x-backup. After \"down\", run \"compose create\" first"
+            "No deployed project or service {name} has x-backup; \"portolan backup ls\" lists them. After \"down\", run \"compose create\" first"
         );
     }
-    Ok(found)
+    Ok(found.into_iter().map(|own| own.name).collect())
+}
+
+/// Whether a name is that of the project of all these services.
+pub(super) fn is_project(name: &str, services: &[String]) -> bool {
+    services.iter().all(|own| own.split('/').next() == Some(name))
+}
+
+/// The only one of these services.
+pub(super) fn only(services: &[String]) -> Result<String> {
+    let [only] = services else {
+        bail!("Name one of {}", cli_base::columns::shown(&services.join(", ")))
+    };
+    Ok(only.clone())
 }
 
 /// Waits until these services are as their projects want them.

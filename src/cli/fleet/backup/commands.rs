@@ -1,18 +1,20 @@
-//! The table of the commands of `backup`, and all but `restore`.
+//! The table of the commands of `backup`, and all but `ls` and `restore`.
 
 use anyhow::Result;
-use base::go_format::format_duration;
-use base::time::wall_seconds;
 use cli_base::api::Api;
-use cli_base::columns::{row, shown, table};
-use cli_base::console::{Console, DONE, FAILED};
+use cli_base::columns::shown;
+use cli_base::console::{Console, DONE};
 use cli_base::target::Target;
-use fleet_types::backups::{BackupCommand, Saved, ServiceBackup, age, size};
-use fleet_types::date;
+use fleet_types::backups::{BackupCommand, ServiceBackup, circumstances};
 
-use super::client::{ask, named};
+use super::client::{ask, is_project, named, only};
+use super::list::{list_backups, list_services, print_doubts};
 use super::location::read_target;
 use super::restore::Restore;
+use crate::volume::confirm;
+
+/// Jobs in words, each with its failure.
+type Outcomes = Vec<(String, Option<String>)>;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Backup {
@@ -21,11 +23,38 @@ pub(crate) enum Backup {
     /// Lists the services with their last backups, or all backups of a project or service.
     Ls(Named),
     /// Backs up a project or a service, or else everything, and waits.
-    Now(Named),
+    Now {
+        #[command(flatten)]
+        named: Named,
+        /// Say that the warnings about the last backup are harmless, so that the new one counts in full.
+        #[arg(long)]
+        accept: bool,
+    },
+    /// Mends the damage that a check has found, or else begins a new repository. Deletes no backup.
+    Repair(Plain),
     Restore(Restore),
+    /// Deletes one backup.
+    Rm {
+        #[command(flatten)]
+        target: Target,
+        /// Do not ask.
+        #[arg(long, alias = "y")]
+        yes: bool,
+        /// The service, and an id from "backup ls SERVICE".
+        #[arg(value_name = "SERVICE ID")]
+        args: Vec<String>,
+    },
     /// Sets or shows the place of backups.
     #[command(subcommand)]
     Target(TargetCommand),
+    /// Starts a service without a network on its last backup, waits for its health check, and removes it again.
+    Test {
+        #[command(flatten)]
+        named: Named,
+        /// Wait until this line for the shell succeeds in the container, in place of the health check.
+        #[arg(long, value_name = "line")]
+        command: Option<String>,
+    },
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -66,23 +95,31 @@ impl Backup {
     pub(crate) async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
         let (target, args, expected) = match self {
             Self::Restore(restore) => return Box::pin(restore.run(console)).await,
+            Self::Rm { target, args, .. } => (target, args, 2),
             Self::Check(Plain { target, args })
+            | Self::Repair(Plain { target, args })
             | Self::Target(TargetCommand::Show(Plain { target, args })) => (target, args, 0),
             Self::Ls(Named { target, args })
-            | Self::Now(Named { target, args })
+            | Self::Now { named: Named { target, args }, .. }
+            | Self::Test { named: Named { target, args }, .. }
             | Self::Target(TargetCommand::Set { target, args }) => (target, args, 1),
         };
         let api = &target.open()?;
         match (self, args.as_slice()) {
             (Self::Check(_), []) => run_jobs(api, &BackupCommand::Check, console).await,
-            (Self::Now(_), []) => run_jobs(api, &BackupCommand::Now(None), console).await,
-            (Self::Now(_), [name]) => {
-                let mut code = DONE;
-                for service in named(api, name).await? {
-                    code =
-                        code.max(run_jobs(api, &BackupCommand::Now(Some(service)), console).await?);
+            (Self::Now { accept: false, .. }, []) => save(api, None, false, console).await,
+            (Self::Now { accept, .. }, [name]) => save(api, Some(name), *accept, console).await,
+            (Self::Repair(_), []) => repair(api, console).await,
+            (Self::Rm { yes, .. }, [name, id]) if !id.is_empty() => {
+                let name = only(&named(api, name).await?)?;
+                if !yes {
+                    confirm(&shown(&format!("Delete the backup {id} of {name}?")), console)?;
                 }
-                Ok(code)
+                ask::<()>(api, &BackupCommand::Remove(name, id.clone())).await?;
+                console.print(format_args!("Deleted {id}.")).map(|()| DONE)
+            }
+            (Self::Test { command, .. }, [name]) => {
+                test(api, name, command.as_deref(), console).await
             }
             (Self::Ls(_), []) => list_services(api, console).await,
             (Self::Ls(_), [name]) => list_backups(api, name, console).await,
@@ -114,11 +151,15 @@ async fn set_target(api: &Api, url: &str, console: &mut Console<'_>) -> Result<u
 }
 
 async fn run_jobs(api: &Api, command: &BackupCommand, console: &mut Console<'_>) -> Result<u8> {
-    let outcomes: Vec<(String, Option<String>)> = ask(api, command).await?;
+    let outcomes: Outcomes = ask(api, command).await?;
     if outcomes.is_empty() {
         return console
             .fail("There are no such backups. A service gets them with the key x-backup");
     }
+    print_outcomes(outcomes, console)
+}
+
+fn print_outcomes(outcomes: Outcomes, console: &mut Console<'_>) -> Result<u8> {
     let mut code = DONE;
     for (job, failure) in outcomes {
         match failure {
@@ -129,61 +170,64 @@ async fn run_jobs(api: &Api, command: &BackupCommand, console: &mut Console<'_>)
     Ok(code)
 }
 
-fn place(saved: &Saved) -> String {
-    shown(saved.place.keeper.as_ref().map_or("target", |keeper| &keeper.name))
+async fn save(
+    api: &Api,
+    name: Option<&String>,
+    accepts: bool,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let services = if let Some(name) = name { named(api, name).await? } else { Vec::new() };
+    if accepts {
+        for service in &services {
+            ask::<()>(api, &BackupCommand::Accept(service.clone())).await?;
+        }
+    }
+    // One command saves a project at one moment.
+    let is_one = name.is_none_or(|name| is_project(name, &services));
+    let names =
+        if is_one { vec![name.cloned()] } else { services.iter().cloned().map(Some).collect() };
+    let mut code = DONE;
+    for name in names {
+        code = code.max(run_jobs(api, &BackupCommand::Now(name), console).await?);
+    }
+    let mut all: Vec<ServiceBackup> = ask(api, &BackupCommand::Services).await?;
+    all.retain(|own| {
+        own.every.is_some()
+            && own.failure.is_none()
+            && (name.is_none() || services.contains(&own.name))
+    });
+    for service in all {
+        print_doubts(&service, console)?;
+        for note in service.last.iter().flat_map(|last| circumstances(&service.name, last)) {
+            console.print_error(shown(&note))?;
+        }
+    }
+    Ok(code)
 }
 
-async fn list_services(api: &Api, console: &mut Console<'_>) -> Result<u8> {
-    let all: Vec<ServiceBackup> = ask(api, &BackupCommand::Services).await?;
-    let mut rows = vec![row(["SERVICE", "EVERY", "LAST", "SIZE", "NEW", "PAUSE", "PLACE"])];
-    for ServiceBackup { name, every, last, .. } in &all {
-        let every = every
-            .map_or("never".to_owned(), |seconds| format_duration(seconds.saturating_mul(1000)));
-        let facts = last.as_ref().map(|last| {
-            let ago = format!("{} ago", age(wall_seconds(), last.time));
-            [
-                ago,
-                size(last.bytes()),
-                size(last.added),
-                format!("{} ms", last.paused_millis),
-                place(last),
-            ]
-        });
-        rows.push(
-            [shown(name), every]
-                .into_iter()
-                .chain(facts.unwrap_or_else(|| ["-"; 5].map(str::to_owned)))
-                .collect(),
-        );
+async fn repair(api: &Api, console: &mut Console<'_>) -> Result<u8> {
+    let (notes, outcomes): (Vec<String>, Outcomes) = ask(api, &BackupCommand::Repair).await?;
+    if notes.is_empty() {
+        console.print("No damage is known. \"portolan backup check\" looks for it.")?;
     }
-    console.print(table(&rows))?;
-    for (name, why) in all.iter().filter_map(|own| Some((&own.name, own.failure.as_ref()?))) {
-        console.print_error(shown(&format!("The last attempt for {name} has failed: {why}")))?;
-    }
-    Ok(DONE)
+    notes.iter().try_for_each(|note| console.print(shown(note)))?;
+    print_outcomes(outcomes, console)
 }
 
-async fn list_backups(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
-    let (mut rows, mut code) =
-        (vec![row(["ID", "SERVICE", "TIME", "SIZE", "HOST", "PLACE"])], DONE);
+async fn test(api: &Api, name: &str, line: Option<&str>, console: &mut Console<'_>) -> Result<u8> {
+    let words: Vec<_> =
+        line.into_iter().flat_map(|line| ["sh", "-c", line]).map(str::to_owned).collect();
+    let mut code = DONE;
     for service in named(api, name).await? {
-        let (all, errors): (Vec<Saved>, Vec<String>) =
-            ask(api, &BackupCommand::List(service.clone())).await?;
-        for saved in all {
-            let (id, host) = (shown(&format!("{:.8}", saved.id)), shown(&saved.place.owner.name));
-            rows.push(vec![
-                id,
-                shown(&service),
-                date(saved.time),
-                size(saved.bytes()),
-                host,
-                place(&saved),
-            ]);
-        }
-        for error in errors {
-            code = FAILED;
-            console.print_error(shown(&format!("Error: {error}")))?;
+        match ask::<String>(api, &BackupCommand::Test(service.clone(), words.clone())).await {
+            Ok(sentence) => console.print(shown(&sentence))?,
+            Err(error) => {
+                let error = cli_base::answer::plain_error(error);
+                code = console.fail(shown(&format!(
+                    "Error: the test of the backup of {service} has failed: {error:#}"
+                )))?;
+            }
         }
     }
-    console.print(table(&rows)).map(|()| code)
+    Ok(code)
 }

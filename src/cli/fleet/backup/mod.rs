@@ -2,6 +2,7 @@
 
 mod client;
 mod commands;
+mod list;
 mod location;
 mod recovery;
 mod restore;
@@ -9,4 +10,5 @@ mod restore;
 pub use client::ask;
 pub(super) use commands::Backup;
 pub use location::read_target;
-pub use recovery::{agree_to_recovery, recover};
+pub use recovery::recover;
+pub(crate) use recovery::{agree_to_removal, hand_over};

@@ -17,14 +17,14 @@ use fleet_types::{OwnData, Placement};
 use tokio::time::timeout;
 
 use super::list::{Host, Hosts};
-use crate::backup::{agree_to_recovery, recover};
+use crate::backup::{agree_to_removal, hand_over, recover};
 
 /// How long a host may take to show that it is up.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// Throws a host out, also one that still runs.
 ///
-/// This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
+/// The backups that it keeps are first copied to another host. This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rm {
     #[command(flatten)]
@@ -47,6 +47,7 @@ impl Rm {
         };
         let api = &self.target.open()?;
         if !self.restore {
+            hand_over(api, name, self.yes, console).await?;
             return remove(api, name, false, console).await;
         }
         let fleet = Fleet::new(api.clone(), false);
@@ -64,9 +65,9 @@ impl Rm {
                  \"node rm\" and then \"backup restore -lost\""
             ));
         }
-        agree_to_recovery(api, Some(&host), self.yes, console).await?;
+        agree_to_removal(api, &host, self.yes, console).await?;
         remove(api, name, true, console).await?;
-        recover(api, console).await
+        recover(api, None, console).await
     }
 }
 

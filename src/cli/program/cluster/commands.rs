@@ -11,7 +11,7 @@ use config::{address_towards, own_address};
 use super::enrolment::{Admission, WasRemoved, WrongLine, await_admission};
 use super::line::Token;
 use super::place::{KeyRefused, Membership, Place, Role, print_join, start_service};
-use super::rebuild::ClusterBackup;
+use super::rebuild::{ClusterBackup, WantedHistory};
 use super::servers::{release, take_lock, wait_until_server};
 use super::token::{ClusterToken, Invitation};
 use super::traffic;
@@ -42,6 +42,12 @@ pub(crate) struct Create {
     /// File with the password of the backups; by default `RESTIC_PASSWORD`, or else standard input.
     #[arg(long = "password-file", value_name = "path", requires = "restore")]
     password_file: Option<std::path::PathBuf>,
+    /// The history to restore, if several clusters have made backups at the target.
+    #[arg(long, value_name = "number", requires = "restore")]
+    history: Option<u32>,
+    /// Only try the restore: write nothing to the target, and have no alerts, new certificates, links or runs of x-cron.
+    #[arg(long, requires = "restore")]
+    drill: bool,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -89,7 +95,13 @@ impl Create {
     }
 
     async fn rebuild(&self, url: &str, console: &mut Console<'_>) -> Result<u8> {
-        let backup = ClusterBackup::fetch(url, self.password_file.as_deref(), console).await?;
+        let history = match self.history {
+            Some(number) => WantedHistory::Number(number),
+            None if self.place.no_start && !self.place.file().exists() => WantedHistory::Any,
+            None => WantedHistory::Latest,
+        };
+        let backup =
+            ClusterBackup::fetch(url, self.password_file.as_deref(), history, console).await?;
         if !self.place.file().exists() {
             self.create(backup.datacenter.as_deref()).await?;
             if self.place.no_start {
@@ -110,7 +122,7 @@ impl Create {
         }
         await_admission(&self.place.wait_for_leader().await?).await?;
         // Only now is the admin socket surely there.
-        backup.restore(&self.place.target.open_local()?, console).await
+        backup.restore(&self.place.target.open_local()?, self.drill, console).await
     }
 
     /// Writes the configuration, and starts the service unless it shall not.

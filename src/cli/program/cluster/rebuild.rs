@@ -20,7 +20,7 @@ use cli_fleet::backup::{ask, read_target, recover};
 use cli_fleet::hosts::remove_all_but;
 use config::decode_text;
 use deploy::Fleet;
-use engines::backups::{CLUSTER_TAG, ONLY_NAME, Repository, Restic};
+use engines::backups::{FoundHistory, Histories, ONLY_NAME};
 use fleet_types::backups::{BackupCommand, Target, age};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::Value;
@@ -31,6 +31,16 @@ use super::servers::PAUSE;
 
 /// How long the server may take to get its identity from the restored authority.
 const IDENTITY_MAX: Duration = Duration::from_secs(30);
+
+/// Which history is restored.
+#[derive(Clone, Copy)]
+pub(super) enum WantedHistory {
+    Number(u32),
+    /// The one that continues all others. If there is none, the user is asked.
+    Latest,
+    /// Nothing is restored yet, and only the name of the datacenter is needed.
+    Any,
+}
 
 /// The last backup of a cluster.
 pub(super) struct ClusterBackup {
@@ -47,6 +57,7 @@ impl ClusterBackup {
     pub(super) async fn fetch(
         url: &str,
         password_file: Option<&Path>,
+        history: WantedHistory,
         console: &mut Console<'_>,
     ) -> Result<Self> {
         let mut target = read_target(url)?;
@@ -59,14 +70,16 @@ impl ClusterBackup {
         let folder = std::env::temp_dir().join(format!("portolan-{}", uuid::Uuid::new_v4()));
         std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
         let read = async {
-            let restic = Restic::open(Repository::of_cluster(&target), &folder).await?;
-            let last = restic
-                .snapshots()
-                .await?
-                .into_iter()
-                .rfind(|snapshot| snapshot.tags == [CLUSTER_TAG]);
-            let (last, content) =
-                (last.context("there is no backup of the cluster")?, restic.scratch().await?);
+            let histories = Histories { target: &target, folder: &folder };
+            let only =
+                if let WantedHistory::Number(number) = history { Some(number) } else { None };
+            let FoundHistory { number, last, .. } =
+                choose_history(histories.find(only).await?, history, console)?;
+            let restic = histories.open(number).await?;
+            if restic.has_unreadable_snapshots().await? {
+                console.print_error("Warning: a backup of the cluster is damaged, so the state may not be its last one.")?;
+            }
+            let content = restic.scratch().await?;
             restic.restore(&last.id, &content).await?;
             anyhow::Ok((File::open(content.join(ONLY_NAME))?, last.time()))
         };
@@ -77,27 +90,20 @@ impl ClusterBackup {
         Ok(Self { target, archive, time, datacenter })
     }
 
-    pub(super) async fn restore(self, api: &Api, console: &mut Console<'_>) -> Result<u8> {
+    pub(super) async fn restore(
+        self,
+        api: &Api,
+        is_drill: bool,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
         if api.get_json::<Vec<Value>>("agent/members", &[]).await?.len() > 1 {
             bail!(
                 "This host is in a cluster with others. There, \"portolan node rm -restore\" brings services back"
             );
         }
         if ask::<Option<String>>(api, &BackupCommand::ShowTarget).await?.is_none() {
-            let keys = api.send(reqwest::Method::GET, "kv/", &[("keys", "")], Vec::new()).await?;
-            let has_keys = keys.json::<Vec<String>>().is_ok_and(|keys| !keys.is_empty());
-            let agent = api.get_json::<Value>("agent/self", &[]).await?;
-            let has_etcd_keys =
-                ["Keys", "V2Bytes"].iter().any(|field| agent["Etcd"][field].as_u64() > Some(0));
-            if has_keys
-                || has_etcd_keys
-                || agent["ZooKeeper"]["HasData"] == true
-                || !Fleet::new(api.clone(), false).projects().await?.is_empty()
-            {
-                bail!(
-                    "The cluster of this host has projects or keys, which a restore would replace"
-                );
-            }
+            require_empty(api).await?;
+            ask::<()>(api, &BackupCommand::PrepareRestore(self.target.clone(), is_drill)).await?;
             let archive = Payload::file(Vec::new(), self.archive)?;
             let answer = api.send(reqwest::Method::PUT, "snapshot", &[], archive).await;
             answer.and_then(Answer::expect_ok).context("Error restoring the cluster's state")?;
@@ -105,6 +111,12 @@ impl ClusterBackup {
                 "The cluster has its state of {} ago.",
                 age(wall_seconds(), self.time)
             ))?;
+        }
+        if ask::<bool>(api, &BackupCommand::IsDrill).await? != is_drill {
+            bail!(
+                "This host was restored {} -drill, and stays so",
+                if is_drill { "without" } else { "with" }
+            );
         }
         ask::<()>(api, &BackupCommand::MoveTarget(self.target)).await?;
         let (agent, deadline) =
@@ -136,11 +148,72 @@ impl ClusterBackup {
             }
         }
         ask::<()>(api, &BackupCommand::Rebuild).await?;
-        let code = recover(api, console).await?;
+        let code = recover(api, None, console).await?;
+        // From now on, a restore finds this cluster's history.
+        let outcomes: Vec<(String, Option<String>)> = ask(api, &BackupCommand::SaveCluster).await?;
+        if let Some((job, Some(why))) = outcomes.first() {
+            console.print_error(cli_base::columns::shown(&format!(
+                "Warning: {job} has failed: {why}"
+            )))?;
+        }
         console
             .print("\"portolan cluster token\" prints the line with which other hosts join.")
             .map(|()| code)
     }
+}
+
+async fn require_empty(api: &Api) -> Result<()> {
+    let keys = api.send(reqwest::Method::GET, "kv/", &[("keys", "")], Vec::new()).await?;
+    let has_keys = keys.json::<Vec<String>>().is_ok_and(|keys| !keys.is_empty());
+    let agent = api.get_json::<Value>("agent/self", &[]).await?;
+    let has_etcd_keys =
+        ["Keys", "V2Bytes"].iter().any(|field| agent["Etcd"][field].as_u64() > Some(0));
+    if has_keys
+        || has_etcd_keys
+        || agent["ZooKeeper"]["HasData"] == true
+        || !Fleet::new(api.clone(), false).projects().await?.is_empty()
+    {
+        bail!("The cluster of this host has projects or keys, which a restore would replace");
+    }
+    Ok(())
+}
+
+fn choose_history(
+    mut all: Vec<FoundHistory>,
+    wanted: WantedHistory,
+    console: &mut Console<'_>,
+) -> Result<FoundHistory> {
+    if let WantedHistory::Number(number) = wanted {
+        return all
+            .into_iter()
+            .find(|history| history.number == number)
+            .with_context(|| format!("there is no history {number}"));
+    }
+    if matches!(wanted, WantedHistory::Any)
+        || all.iter().filter(|history| !history.is_continued).count() < 2
+    {
+        return all.pop().context("there is no backup of a cluster");
+    }
+    console.print_error("Several clusters have gone on from the same backups:")?;
+    for FoundHistory { number, parent, last, .. } in &all {
+        let origin = parent
+            .map_or("the first cluster".to_owned(), |parent| format!("restored from {parent}"));
+        console.print_error(format_args!(
+            "  history {number}: {origin}; its state is of {}",
+            fleet_types::date(last.time())
+        ))?;
+    }
+    let mut answer = String::new();
+    if std::io::stdin().is_terminal() {
+        console.print_error("Which one is restored?")?;
+        std::io::stdin().read_line(&mut answer)?;
+    }
+    let number = answer
+        .trim()
+        .parse()
+        .ok()
+        .context("the histories have diverged; choose one with -history=NUMBER")?;
+    choose_history(all, WantedHistory::Number(number), console)
 }
 
 /// Only the nodes of servers count, because an external node keeps its datacenter when the cluster is renamed.

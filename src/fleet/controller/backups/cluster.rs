@@ -7,17 +7,19 @@ use std::time::Duration;
 use base::time;
 use client::Raw;
 use engines::backups::{
-    CLUSTER_TAG, ONLY_NAME, Repository, Restic, image_tag, original_tag, tree_tag,
+    CLUSTER_TAG, Fault, ONLY_NAME, Repository, Restic, Result, Snapshot, failure, image_tag,
+    number_tag, original_tag, tree_tag,
 };
 use engines::files::{Arrival, Destination, Remote, Source, delivery_key};
 use engines::images;
-use engines::volumes::{self, PathFacts, PathRequest, Result, on_thread};
-use fleet_types::backups::Machine;
+use engines::volumes::{self, PathFacts, PathRequest, on_thread};
+use fleet_types::backups::{Machine, Saved};
 use fleet_types::template::{DeliveryKind, Original};
 use fleet_types::{Image, Standing, State, keys};
 use tokio::time::sleep;
 
-use super::handle::{Backups, Records, failure};
+use super::handle::{Backups, Records};
+use super::upkeep::{damage_in, require_passed_check};
 use crate::store;
 
 const KEEP: [(&str, u32); 2] = [("last", 10), ("daily", 14)];
@@ -67,18 +69,63 @@ fn assets(records: &Records) -> BTreeMap<String, (&str, Asset<'_>)> {
 
 impl Backups {
     pub(super) async fn open_cluster(&self, state: &State) -> Result<Restic> {
+        let number = state.backups.settings.history().number;
+        self.open_history(state, number.ok_or_else(|| failure("the cluster has no history yet"))?)
+            .await
+    }
+
+    async fn open_history(&self, state: &State, number: u32) -> Result<Restic> {
         let target =
             state.backups.settings.target.as_ref().ok_or_else(|| failure("there is no target"))?;
-        Restic::open(Repository::of_cluster(target), &self.folder.join("cluster")).await
+        Restic::open(Repository::of_cluster(target, number), &self.folder.join("cluster")).await
+    }
+
+    /// All snapshots. This fails if the last backup that the records know is missing.
+    async fn compare_cluster(&self, state: &State, restic: &Restic) -> Result<Vec<Snapshot>> {
+        let all = restic.snapshots().await?;
+        let last =
+            all.iter().rfind(|snapshot| snapshot.has_tag(CLUSTER_TAG)).map_or(0, Snapshot::rank);
+        if last < state.backups.settings.history().last {
+            let error = Fault::Damaged.because("its last backup is missing or damaged");
+            self.change_history(|history| history.damage = Some(error.to_string())).await?;
+            return Err(error);
+        }
+        Ok(all)
+    }
+
+    /// The same before anything is added or deleted.
+    async fn undamaged_snapshots(&self, state: &State, restic: &Restic) -> Result<Vec<Snapshot>> {
+        if state.backups.settings.history().damage.is_some() {
+            return Err(failure(planner::backups::NoPlace::Damaged));
+        }
+        self.compare_cluster(state, restic).await
+    }
+
+    pub(super) async fn check_cluster(&self, state: &State, reads_all: bool) -> Result {
+        let restic = self.open_cluster(state).await?;
+        let was_damaged = state.backups.settings.history().damage.is_some();
+        let result = async {
+            self.compare_cluster(state, &restic).await?;
+            restic.check(reads_all || was_damaged).await
+        };
+        let result = result.await;
+        let damage = damage_in(&result);
+        if damage.is_some() || was_damaged && result.is_ok() {
+            self.change_history(|history| history.damage.clone_from(&damage)).await?;
+        }
+        result
     }
 
     /// An asset that can't be saved fails the job, but keeps nothing else from being saved.
     pub(super) async fn save_cluster(&self, records: &Records) -> Result {
-        let (restic, server) =
-            (self.open_cluster(&records.state).await?, std::sync::Arc::clone(&self.server));
+        let restic = self.open_cluster(&records.state).await?;
+        let earlier = self.undamaged_snapshots(&records.state, &restic).await?;
+        let number = earlier.last().map_or(0, Snapshot::rank) + 1;
+        let server = std::sync::Arc::clone(&self.server);
         let mut archive = on_thread(move || Ok(server.archive())).await?;
-        let (mut lacking, mut result) = (assets(records), Ok(()));
-        for tag in restic.snapshots().await?.iter().flat_map(|snapshot| &snapshot.tags) {
+        let mut lacking = assets(records);
+        let mut result = Ok(());
+        for tag in earlier.iter().flat_map(|snapshot| &snapshot.tags) {
             if !matches!(lacking.get(tag), Some((_, Asset::Original { .. }))) {
                 lacking.remove(tag);
             }
@@ -88,7 +135,7 @@ impl Backups {
             match Box::pin(self.collect(&records.state, project, &asset, &folder.join(ONLY_NAME)))
                 .await
             {
-                Ok(()) => drop(restic.save(&folder, &[tag]).await?),
+                Ok(()) => drop(restic.save(&folder, &[tag, number_tag(number)], &[]).await?),
                 // The owner may have deleted it, and the containers still have what was deployed.
                 Err(_) if matches!(asset, Asset::Original { .. }) => {}
                 failed => result = failed,
@@ -99,10 +146,11 @@ impl Backups {
         on_thread(move || Ok(std::io::copy(&mut archive, &mut std::fs::File::create(path)?)?))
             .await?;
         restic
-            .save(&folder, &[CLUSTER_TAG.to_owned()])
+            .save(&folder, &[CLUSTER_TAG.to_owned(), number_tag(number)], &[])
             .await
-            .and(restic.scratch().await)
-            .and(result)
+            .and(restic.scratch().await)?;
+        self.check_target(&records.state).await?;
+        self.change_history(|history| history.last = number).await.and(result)
     }
 
     /// Writes an asset to a path of this server.
@@ -113,12 +161,7 @@ impl Backups {
         asset: &Asset<'_>,
         path: &Path,
     ) -> Result {
-        let mut hosts: Vec<_> = state
-            .hosts
-            .keys()
-            .filter_map(|name| Machine::named(state, name))
-            .filter(|host| host.is_ready(state))
-            .collect();
+        let mut hosts: Vec<_> = Machine::all_ready(state).collect();
         let is_used =
             |host: &str| state.assignments.get(project).is_some_and(|all| all.contains_key(host));
         let is_home = |host: &str| {
@@ -214,20 +257,27 @@ impl Backups {
 
     /// Only the newest backup keeps its assets. So this makes one first, of the same records.
     pub(super) async fn prune_cluster(&self, records: &Records) -> Result {
+        require_passed_check(&records.state, "cluster")?;
         let is_saved = Box::pin(self.save_cluster(records)).await.is_ok();
         let (restic, mut needed) = (self.open_cluster(&records.state).await?, assets(records));
-        restic
-            .forget(CLUSTER_TAG, &KEEP.map(|(period, count)| (period.to_owned(), count)).into())
-            .await?;
-        let all = restic.snapshots().await?;
+        let all = self.undamaged_snapshots(&records.state, &restic).await?;
+        let states = all.iter().filter(|snapshot| snapshot.has_tag(CLUSTER_TAG));
+        let states = states.map(|own| Saved {
+            id: own.id.clone(),
+            number: own.rank(),
+            time: own.time(),
+            ..Saved::default()
+        });
+        let states: Vec<_> = states.collect();
+        let keep = KEEP.map(|(period, count)| (period.to_owned(), count)).into();
+        let expired = planner::backups::expired(&states, &keep, records.state.now);
         let mut is_spare =
             |tag: &String| is_saved && tag.contains('=') && needed.remove(tag).is_none();
         let spare =
             all.iter().rev().filter(|snapshot| snapshot.tags.first().is_some_and(&mut is_spare));
-        let spare: Vec<_> = spare.map(|snapshot| snapshot.id.as_str()).collect();
-        if !spare.is_empty() {
-            restic.remove(&spare).await?;
-        }
+        let mut ids: Vec<_> = spare.map(|snapshot| snapshot.id.clone()).collect();
+        ids.extend(expired.iter().map(|saved| saved.id.clone()));
+        restic.remove(&ids).await?;
         restic.prune().await
     }
 
@@ -262,14 +312,25 @@ impl Backups {
             }
             sleep(PAUSE).await;
         }
-        let (restic, mut needed) = (self.open_cluster(&records.state).await?, assets(&records));
-        for snapshot in restic.snapshots().await?.into_iter().rev() {
-            if let Some((project, asset)) = snapshot.tags.first().and_then(|tag| needed.remove(tag))
-            {
-                Box::pin(self.restore_asset(&restic, &snapshot.id, project, &asset)).await?;
+        let mut needed = assets(&records);
+        let mut ancestors = records.state.backups.settings.history().ancestors;
+        // The parent may have been lost before it had saved all that it got from its own.
+        while let Some(number) = ancestors.pop().filter(|_| !needed.is_empty()) {
+            let restic = self.open_history(&records.state, number).await?;
+            let all = match restic.snapshots().await {
+                Err(error) if error.fault == Fault::Missing => continue,
+                all => all?,
+            };
+            for snapshot in all.into_iter().rev() {
+                if let Some((project, asset)) =
+                    snapshot.tags.first().and_then(|tag| needed.remove(tag))
+                {
+                    Box::pin(self.restore_asset(&restic, &snapshot.id, project, &asset)).await?;
+                }
             }
+            restic.scratch().await?;
         }
-        restic.scratch().await.map(drop)
+        Ok(())
     }
 
     async fn restore_asset(

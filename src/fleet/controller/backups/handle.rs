@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use client::{Raw, Record, StoreError, Stored};
 use engines::Engines;
-use engines::volumes::{Result, VolumeError};
+use engines::backups::{Result, ServiceData, failure};
+use fleet_types::backups::deployed;
 use fleet_types::template::Template;
-use fleet_types::{State, keys};
+use fleet_types::{State, keys, labels};
+use planner::backups::{NoRestore, parts};
 
 use crate::admin::Admin;
 use crate::store;
@@ -54,10 +56,37 @@ impl Records {
     pub(super) fn template(&self, project: &str, id: &str) -> Option<Template> {
         Template::decode(&self.stored.get(&format!("{}{project}/{id}", keys::BLOB))?.value.0).ok()
     }
-}
 
-pub(super) fn failure(why: impl std::fmt::Display) -> VolumeError {
-    VolumeError(why.to_string())
+    /// The template of the service with the name `PROJECT/SERVICE`.
+    pub(super) fn template_of(&self, name: &str) -> Result<Template> {
+        let project = name.split('/').next().unwrap_or_default();
+        let found = deployed(&self.state, name)
+            .and_then(|service| self.template(project, &service.template));
+        found.ok_or_else(|| failure(NoRestore::NotDeployed(name.to_owned())))
+    }
+
+    pub(super) fn data_of(&self, name: &str) -> Result<ServiceData> {
+        let (project, service) = name.split_once('/').unwrap_or_default();
+        let record = deployed(&self.state, name);
+        let template = self.template_of(name)?;
+        let declared = (labels::DECLARED.to_owned(), "true".to_owned());
+        let own = template.volumes.iter().filter(|(_, volume)| !volume.is_external);
+        let labels = own.map(|(name, volume)| {
+            (name.clone(), volume.labels.clone().into_iter().chain([declared.clone()]).collect())
+        });
+        Ok(ServiceData {
+            project: project.to_owned(),
+            service: service.to_owned(),
+            parts: parts(&template),
+            labels: labels.collect(),
+            needs_container: record
+                .is_some_and(|own| own.placement.stays.is_some() && own.cron.is_none()),
+            has_host_ids: template
+                .request
+                .get("HostConfig")
+                .is_some_and(|host| host["UsernsMode"] == "host"),
+        })
+    }
 }
 
 impl Backups {

@@ -6,24 +6,27 @@ use std::time::Duration;
 use base::lifecycle::Shutdown;
 use base::time;
 use client::Raw;
-use engines::backups::{Repository, Work};
-use engines::volumes::Result;
+use engines::backups::{Repository, Result, Work, failure};
 use fleet_types::State;
-use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs};
+use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, host_of, jobs, together};
+use fleet_types::volumes::Kind;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::handle::{Backups, failure};
+use super::handle::Backups;
 use crate::store;
 
 /// The time between two looks at the jobs.
 const TICK: Duration = Duration::from_secs(1);
-/// Maximum number of jobs that run at the same time.
+/// Maximum number of batches that run at the same time.
 const RUNNING_MAX: usize = 8;
 /// Maximum length of a stored failure, in characters.
 const FAILURE_CHARS_MAX: usize = 1000;
+
+/// Jobs that run together, by their names.
+type Batch = BTreeMap<String, Job>;
 
 impl Backups {
     /// Runs until the shutdown. In a cluster that has never used backups, it only waits for one record.
@@ -59,7 +62,7 @@ impl Backups {
         let (mut watcher, mut state) =
             (store::records::<Raw>(&self.admin.client, "").watch(), State::default());
         let (mut running, mut busy, mut ticks) =
-            (FuturesUnordered::new(), BTreeMap::new(), interval(TICK));
+            (FuturesUnordered::new(), BTreeMap::<String, Batch>::new(), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -78,22 +81,20 @@ impl Backups {
             if !self.leads().await {
                 return;
             }
-            for (name, job) in due(&state, &busy) {
-                busy.insert(name.clone(), job.clone());
-                running.push(self.attend(name, job).boxed());
+            for (name, batch) in due(&state, &busy) {
+                busy.insert(name.clone(), batch.clone());
+                running.push(self.attend(name, batch).boxed());
             }
         }
     }
 
-    /// Creates the record of a new job, runs a job, or removes the record of one that is gone. Returns its name.
-    async fn attend(&self, name: String, job: Option<Job>) -> String {
+    /// Creates the record of a new job, runs a job with its batch, or removes the record of one that is gone. Returns its name.
+    async fn attend(&self, name: String, batch: Batch) -> String {
         let all = store::records::<Attempts>(&self.admin.client, ATTEMPTS);
         // The watcher may not have seen the end of the last attempt yet.
         let attended = async {
-            match (job, all.get(&name).await.map_err(failure)?) {
-                (None, _) => {
-                    self.admin.client.transact([all.remove(&name)]).await.map(drop).map_err(failure)
-                }
+            match (batch.get(&name), all.get(&name).await.map_err(failure)?) {
+                (None, _) => self.remove_record(ATTEMPTS, &name).await,
                 (Some(_), None) => {
                     self.update(ATTEMPTS, &name, |new: &mut Attempts| {
                         new.since = time::wall_seconds();
@@ -101,7 +102,7 @@ impl Backups {
                     .await
                 }
                 (Some(job), Some(stored)) if job.is_due(&stored.value, time::wall_seconds()) => {
-                    self.attempt(&name, &job, &stored.value).await
+                    self.attempt(&batch).await
                 }
                 _ => Ok(()),
             }
@@ -113,67 +114,103 @@ impl Backups {
         name
     }
 
-    async fn attempt(&self, name: &str, job: &Job, before: &Attempts) -> Result {
+    async fn attempt(&self, batch: &Batch) -> Result {
         let began = time::wall_seconds();
-        let result = Box::pin(self.carry_out(&job.task, before.requested > before.answered)).await;
-        let failure: Option<String> =
-            result.err().map(|error| error.to_string().chars().take(FAILURE_CHARS_MAX).collect());
-        if let Some(error) = &failure {
-            tracing::warn!(job = %job.task, error, "a job for backups has failed");
-        }
-        let note = |attempts: &mut Attempts| {
-            (attempts.answered, attempts.ended) = (before.requested, time::wall_seconds());
-            (attempts.basis, attempts.failure) = (job.basis.clone(), failure.clone());
-            attempts.succeeded = failure.is_none().then_some(began).or(attempts.succeeded);
+        let stored = store::records::<Attempts>(&self.admin.client, ATTEMPTS)
+            .list()
+            .await
+            .map_err(failure)?;
+        let services: Vec<_> = batch
+            .keys()
+            .filter_map(|name| name.strip_prefix("service/"))
+            .map(str::to_owned)
+            .collect();
+        let saved = if services.is_empty() {
+            Ok([].into())
+        } else {
+            Box::pin(self.save_services(&services)).await
         };
-        self.update(ATTEMPTS, name, note).await
+        for (name, job) in batch {
+            let before = stored.get(name).map(|stored| stored.value.clone()).unwrap_or_default();
+            let result = Box::pin(self.outcome(&job.task, &before, &saved)).await;
+            let failure: Option<String> = result
+                .err()
+                .map(|error| error.to_string().chars().take(FAILURE_CHARS_MAX).collect());
+            if let Some(error) = &failure {
+                tracing::warn!(job = %job.task, error, "a job for backups has failed");
+            }
+            let note = |attempts: &mut Attempts| {
+                (attempts.answered, attempts.ended) = (before.requested, time::wall_seconds());
+                (attempts.basis, attempts.failure) = (job.basis.clone(), failure.clone());
+                attempts.succeeded = failure.is_none().then_some(began).or(attempts.succeeded);
+            };
+            self.update(ATTEMPTS, name, note).await?;
+        }
+        Ok(())
     }
 
-    async fn carry_out(&self, task: &Task, is_requested: bool) -> Result {
-        let records = self.read().await?;
-        let state = &records.state;
+    /// Carries a task out. The backups of services were `saved` together before.
+    async fn outcome(
+        &self,
+        task: &Task,
+        before: &Attempts,
+        saved: &Result<BTreeMap<String, Result>>,
+    ) -> Result {
+        let reads_all = before.requested > before.answered || before.failure.is_some();
         match task {
-            Task::Service(project, service) => self.save_service(&records, project, service).await,
-            Task::Cluster => self.save_cluster(&records).await,
-            Task::Prune(None) => self.prune_cluster(&records).await,
-            Task::Check(None) => self.open_cluster(state).await?.check(is_requested).await,
-            Task::Prune(Some(place)) => {
-                self.on(state, &place.owner)?.at(state, place, Work::Prune).await
+            Task::Service(project, service) => {
+                let own = saved.clone()?.remove(&format!("{project}/{service}"));
+                own.unwrap_or_else(|| Err(failure("the host has reported nothing of it")))
             }
-            Task::Check(Some(place)) if place.owner.is_gone(state) => {
-                self.check_orphan(state, place, is_requested).await
+            Task::Test(name) => self.test(&self.read().await?, name, Vec::new()).await.map(drop),
+            Task::Cluster => self.save_cluster(&self.read_with_history().await?).await,
+            Task::Prune(None) => self.prune_cluster(&self.read_with_history().await?).await,
+            Task::Check(None) => {
+                self.check_cluster(&self.read_with_history().await?.state, reads_all).await
             }
+            Task::Prune(Some(place)) => self.prune(place).await,
             Task::Check(Some(place)) => {
-                self.on(state, &place.owner)?.at(state, place, Work::Check(is_requested)).await
+                self.check(&self.read().await?.state, place, reads_all).await
             }
             Task::Tidy(host, kept) => {
-                self.on(state, host)?
-                    .work(Repository::default(), None, Work::Tidy(kept.clone()))
-                    .await
+                let worker = self.on(&self.read().await?.state, host)?;
+                worker.work(Repository::default(), None, Work::Tidy(kept.clone())).await
             }
         }
     }
 }
 
-/// The jobs to attend to now, and with `None` those that are gone. `busy` has those under way.
-fn due(state: &State, busy: &BTreeMap<String, Option<Job>>) -> Vec<(String, Option<Job>)> {
-    let (jobs, attempts, now) = (jobs(state), &state.backups.attempts, time::wall_seconds());
-    let mut due: Vec<_> = attempts
-        .keys()
-        .filter(|name| !jobs.contains_key(*name))
-        .map(|name| (name.clone(), None))
-        .collect();
+/// The jobs to attend to now, each with its batch. That of a job which is gone is empty. `busy` has those under way.
+fn due(state: &State, busy: &BTreeMap<String, Batch>) -> Vec<(String, Batch)> {
+    let jobs = jobs(state);
+    let attempts = &state.backups.attempts;
+    let now = time::wall_seconds();
+    let gone = attempts.keys().filter(|name| !jobs.contains_key(*name));
     let waiting = jobs
-        .into_iter()
-        .filter(|(name, job)| attempts.get(name).is_none_or(|own| job.is_due(own, now)));
-    due.extend(waiting.map(|(name, job)| (name, Some(job))));
+        .iter()
+        .filter(|(name, job)| attempts.get(*name).is_none_or(|own| job.is_due(own, now)));
+    let mut names: Vec<_> = gone.chain(waiting.map(|(name, _)| name)).collect();
+    let is_running =
+        |name: &str| busy.iter().any(|(first, batch)| first == name || batch.contains_key(name));
+    names.retain(|name| state.unreadable.is_empty() && !is_running(name));
     // The one that has waited longest comes first, so that a frequent job keeps no other from running.
-    due.sort_by_key(|(name, _)| attempts.get(name).map(|own| own.ended));
-    let mut workers: BTreeSet<_> = busy.values().flatten().map(|job| job.worker.clone()).collect();
-    due.retain(|(name, job)| {
-        !busy.contains_key(name)
-            && job.as_ref().is_none_or(|job| workers.insert(job.worker.clone()))
+    names.sort_by_key(|name| attempts.get(*name).map(|own| own.ended));
+    let mut taken: BTreeSet<_> =
+        busy.values().flatten().map(|(_, job)| job.worker.clone()).collect();
+    // A job between two steps of a restore would keep its services stopped, or save a mixture.
+    let held = state
+        .transfers
+        .open()
+        .filter(|transfer| transfer.kind == Kind::Backup)
+        .flat_map(|transfer| &transfer.services);
+    taken.extend(held.filter_map(|name| host_of(state, name)).map(|host| Some(host.name)));
+    let startable = names.into_iter().filter_map(|name| {
+        let batch = together(state, &jobs, name, now);
+        let is_free =
+            batch.iter().all(|(name, job)| !taken.contains(&job.worker) && !is_running(name));
+        // A batch that waits for one of its hosts keeps the others free.
+        taken.extend(batch.values().map(|job| job.worker.clone()));
+        is_free.then(|| (name.clone(), batch))
     });
-    due.truncate(if state.unreadable.is_empty() { RUNNING_MAX - busy.len() } else { 0 });
-    due
+    startable.take(RUNNING_MAX - busy.len()).collect()
 }

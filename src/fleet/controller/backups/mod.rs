@@ -1,17 +1,27 @@
 //! The servers' part of backups. [`fleet_types::backups`] explains them.
 //!
-//! Raft's leader runs all jobs (`lead`), so that only one server creates and writes repositories. A command such as `backup now`
-//! only asks for a job in its record, and waits (`commands`). `services` and `cluster` have the jobs, and `remote` lets a host
-//! work. A restore writes no repository, and runs on the server that has got the command (`recovery`).
+//! Raft's leader runs all jobs (`lead`). A command such as `backup now` only asks for a job in its record, and waits (`commands`).
+//! `save`, `cluster`, `upkeep` and `trial` have the jobs. `remote` lets a host work, and `listing` reads what repositories have.
+//!
+//! A `restore` and a `recovery` write no repository, and run on the server that has got the command, each in its `turn`. `target`
+//! sets the target and keeps histories apart, and `handover` saves the repositories on a host that is removed.
 //!
 //! Start reading at `lead`.
 
 mod cluster;
 mod commands;
 mod handle;
+mod handover;
 mod lead;
+mod listing;
 mod recovery;
 mod remote;
-mod services;
+mod reserve;
+mod restore;
+mod save;
+mod target;
+mod trial;
+mod turn;
+mod upkeep;
 
 pub use handle::{Backups, ThisServer};

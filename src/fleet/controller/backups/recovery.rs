@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use base::time;
 use client::{Collection, Operation, Raw, Record};
-use engines::backups::{ServiceData, Work};
-use engines::volumes::{PathFacts, PathRequest, Remote, Result};
-use fleet_types::backups::{Machine, Recovered, Saved, size};
+use engines::backups::{Result, ServiceData, failure};
+use engines::volumes::{PathFacts, PathRequest, Remote};
+use fleet_types::backups::{Choice, Machine, Recovered, RestoreRequest, RestoreStep, Saved, size};
 use fleet_types::{State, keys};
-use planner::backups::{Loss, Recovery, losses};
+use planner::backups::{Loss, Recovery, by_id, losses, select};
 use tokio::time::sleep;
 
-use super::handle::{Backups, Records, failure};
-use super::services::{Listings, has_last};
+use super::handle::{Backups, Records};
+use super::listing::{Listings, of_project, sharing};
 use crate::store;
 
 /// How long a host may take to list the volumes that it has got.
@@ -22,13 +22,29 @@ const LISTING_MAX: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Backups {
+    /// A second recovery waits for the first, and then finds only what is still lost.
+    pub(super) async fn recover(&self, request: &RestoreRequest) -> Result<Vec<Recovered>> {
+        self.in_turn("recovery", Box::pin(self.recover_or_try(request, None))).await
+    }
+
     /// With `removed`, this changes nothing, and says what would happen without these hosts.
-    pub(super) async fn recover(&self, removed: Option<&[String]>) -> Result<Vec<Recovered>> {
+    pub(super) async fn recover_or_try(
+        &self,
+        request: &RestoreRequest,
+        removed: Option<&[String]>,
+    ) -> Result<Vec<Recovered>> {
         let mut records = self.read().await?;
         records.state.hosts.retain(|name, _| !removed.unwrap_or_default().contains(name));
-        let (mut outcomes, mut listings) = (Vec::new(), Listings::new());
-        for loss in losses(&records.state, |project, id| records.template(project, id)) {
-            let newest = Box::pin(self.newest(&records.state, &loss, &mut listings)).await;
+        let mut outcomes = Vec::new();
+        let mut listings = Listings::new(self);
+        let mut all = losses(&records.state, |project, id| records.template(project, id));
+        all.retain(|loss| {
+            loss.homes.iter().any(|project| request.means(project))
+                || loss.services.iter().any(|lost| request.means(&lost.name()))
+        });
+        for loss in all {
+            let newest =
+                Box::pin(choose_backups(&records.state, &loss, request, &mut listings)).await;
             let mut recovery = Recovery::new(&loss, &newest.clone().unwrap_or_default());
             let mut notes = Vec::new();
             let result = async {
@@ -38,11 +54,19 @@ impl Backups {
                     return Ok(None);
                 };
                 notes = recovery.paths_left_behind(&records.state);
+                let on_paths = self.look_at_paths(&mut recovery, &host).await?;
                 if removed.is_some() {
+                    notes.extend(on_paths.into_iter().chain(recovery.warnings()));
                     recovery.apply(&mut records.state, &host);
                 } else {
-                    notes.extend(self.restore(&records, &loss, &recovery, &host).await?);
-                    records = self.commit(&recovery, &host).await?;
+                    notes.extend(
+                        recovery
+                            .alive_paths
+                            .iter()
+                            .map(|path| format!("{path} is shared, and has stayed as it is.")),
+                    );
+                    notes.extend(self.bring(&records, &loss, &recovery, &host).await?);
+                    records = self.commit(&loss, &recovery, &host).await?;
                 }
                 Result::Ok(Some(host))
             };
@@ -55,26 +79,38 @@ impl Backups {
         Ok(outcomes)
     }
 
-    /// The last backup of each service. An older one never stands in for one that can't be read.
-    async fn newest(
+    /// Finds the paths that are still alive. Returns a sentence for each path that has content on the new host.
+    async fn look_at_paths(
         &self,
-        state: &State,
-        loss: &Loss,
-        listings: &mut Listings,
-    ) -> Result<BTreeMap<String, Saved>> {
-        let mut newest = BTreeMap::new();
-        for lost in &loss.services {
-            let (mut all, errors) =
-                self.list(state, &lost.name(), Some(lost.machine.clone()), listings).await;
-            let last = state.backups.services.get(&lost.name()).map(|record| &record.last);
-            if !errors.is_empty()
-                && last.is_none_or(|last| last.place.owner != lost.machine || !has_last(&all, last))
-            {
-                return Err(failure(errors.join("; ")));
+        recovery: &mut Recovery<'_>,
+        host: &Machine,
+    ) -> Result<Vec<String>> {
+        let remote = Remote::new(Arc::clone(&self.engines), &host.name);
+        let mut notes = Vec::new();
+        for (_, saved) in &recovery.backups {
+            for (part, _) in &saved.parts {
+                let Some(path) = part.path() else { continue };
+                let found: PathFacts = remote.ask_path(path, PathRequest::Look).await?;
+                if found.kind.is_free() {
+                    continue;
+                }
+                if found.is_on_file_server
+                    || found.identity.is_some_and(|identity| saved.identities.contains(&identity))
+                {
+                    recovery.alive_paths.insert(part.clone());
+                    notes.push(format!(
+                        "{path} is not lost, because {} shares it. It stays as it is.",
+                        host.name
+                    ));
+                } else {
+                    notes.push(format!(
+                        "{path} has content on {}, which will be replaced and get another name.",
+                        host.name
+                    ));
+                }
             }
-            newest.extend(all.pop().map(|saved| (lost.name(), saved)));
         }
-        Ok(newest)
+        Ok(notes)
     }
 
     /// The best host with room on its disk; `None` if there is nothing to do.
@@ -87,17 +123,17 @@ impl Backups {
         if !recovery.is_useful() {
             return Ok(None);
         }
-        // A path is on the disk twice while it is restored, and all data is with its working copy.
-        let needed = recovery
+        let bytes = recovery
             .backups
             .iter()
-            .fold(0_u64, |sum, (_, saved)| sum.saturating_add(saved.bytes()))
-            .saturating_mul(2);
+            .fold(0_u64, |sum, (_, saved)| sum.saturating_add(saved.bytes()));
+        // The services need some room to run.
+        let needed = bytes.saturating_add(bytes / 10);
         let mut why = failure(format!("no host that fits has {} free", size(needed)));
         for host in recovery.hosts(state).map_err(failure)? {
             let remote = Remote::new(Arc::clone(&self.engines), &host.name);
-            match remote.free_bytes().await {
-                Ok(free) if free >= needed => {
+            match self.probe(state, &host, None).await {
+                Ok(found) if found.room >= needed => {
                     recovery.missing_paths = missing_paths(&remote, loss).await?;
                     return Ok(Some(host).filter(|_| recovery.is_useful()));
                 }
@@ -109,7 +145,7 @@ impl Backups {
     }
 
     /// Returns sentences on other data that the host has had, and on files that it lacks.
-    async fn restore(
+    async fn bring(
         &self,
         records: &Records,
         loss: &Loss,
@@ -117,8 +153,6 @@ impl Backups {
         host: &Machine,
     ) -> Result<Vec<String>> {
         let mut notes = Vec::new();
-        let mut worker = self.on(&records.state, host)?;
-        worker.stops_services = false;
         if let Some(volume) = recovery
             .volumes()
             .iter()
@@ -127,34 +161,45 @@ impl Backups {
             return Err(failure(format!("{} has not yet renamed its old {volume}", host.name)));
         }
         for (lost, saved) in &recovery.backups {
-            let parts = saved.parts.iter().map(|(part, _)| part.clone()).collect();
-            // With the labels of its project, the planner would take a volume for the lost one before it is complete.
-            let data = ServiceData {
-                parts,
-                labels: BTreeMap::new(),
-                ..records.data_of(&lost.project, &lost.service)?
+            let mut step = RestoreStep {
+                service: lost.name(),
+                host: host.clone(),
+                saved: saved.clone(),
+                ..RestoreStep::default()
             };
-            notes.extend(
-                worker
-                    .at::<Vec<String>>(
-                        &records.state,
-                        &saved.place,
-                        Work::Restore(data, saved.id.clone()),
-                    )
-                    .await?,
-            );
+            step.saved.parts.retain(|(part, _)| !recovery.alive_paths.contains(part));
+            // With the labels of its project, the planner would take a volume for the lost one before it is complete.
+            let data = ServiceData { labels: BTreeMap::new(), ..records.data_for(&step)? };
+            if !data.parts.is_empty() {
+                notes.extend(self.replace(&records.state, data, &step, false).await?);
+            }
         }
         for project in &loss.homes {
-            notes.extend(self.bring_originals(records, project, &host.name).await?);
+            let lacking = self.bring_originals(records, project, &host.name).await?;
+            notes.extend(lacking.iter().map(|note| format!("On {}, {note}.", host.name)));
         }
-        Ok(notes.iter().map(|note| format!("On {}, {note}.", host.name)).collect())
+        Ok(notes)
     }
 
     /// Lets the services start, and returns the new records.
-    async fn commit(&self, recovery: &Recovery<'_>, host: &Machine) -> Result<Records> {
+    async fn commit(
+        &self,
+        loss: &Loss,
+        recovery: &Recovery<'_>,
+        host: &Machine,
+    ) -> Result<Records> {
         let deadline = time::now() + LISTING_MAX;
         while time::now() < deadline {
             let records = self.read().await?;
+            let lost = losses(&records.state, |project, id| records.template(project, id));
+            let lost: BTreeSet<_> = lost
+                .iter()
+                .flat_map(|loss| &loss.services)
+                .map(planner::backups::LostService::name)
+                .collect();
+            if loss.services.iter().any(|service| !lost.contains(&service.name())) {
+                return Err(failure("it has got other data meanwhile, and keeps that"));
+            }
             let (before, mut after) = (&records.state, records.state.clone());
             recovery.apply(&mut after, host);
             let mut changes = Changes {
@@ -184,6 +229,50 @@ impl Backups {
         }
         Err(failure(format!("{} doesn't list the restored volumes", host.name)))
     }
+}
+
+/// The backups for each service. An older one never stands in for one that can't be read, unless the user names it.
+async fn choose_backups(
+    state: &State,
+    loss: &Loss,
+    request: &RestoreRequest,
+    listings: &mut Listings<'_>,
+) -> Result<BTreeMap<String, Vec<Saved>>> {
+    let mut chosen = BTreeMap::new();
+    let mut services: Vec<_> = loss.services.iter().collect();
+    services.sort_by_key(|lost| !request.means(&lost.name()));
+    // What the user has chosen must not come from a later backup of another service.
+    let mut settled = BTreeSet::new();
+    for lost in services {
+        let name = lost.name();
+        let is_meant = request.means(&name);
+        let mut choice = if is_meant { request.choice.clone() } else { Choice::Last };
+        let parts = if is_meant { lost.parts.clone() } else { &lost.parts - &settled };
+        let mut names = sharing(state, &name, &parts);
+        names.extend(
+            of_project(state, &name).into_iter().filter(|_| matches!(choice, Choice::Id(_))),
+        );
+        let mut found = listings.of(state, &names).await;
+        match &choice {
+            Choice::Id(id) if request.name != name => {
+                let moment = by_id(&found.all, id, &request.name).map_err(failure)?.rank();
+                found.all.retain(|saved| saved.rank() <= moment);
+                choice = Choice::At(u64::MAX);
+            }
+            Choice::Last | Choice::At(_) if found.lacks_last => {
+                return Err(failure(found.errors.join("; ")));
+            }
+            _ => {}
+        }
+        let backups = select(&found.all, &name, &lost.machine, &parts, &choice).map_err(failure)?;
+        if choice != Choice::Last {
+            settled.extend(
+                backups.iter().flat_map(|saved| &saved.parts).map(|(part, _)| part.clone()),
+            );
+        }
+        chosen.insert(name, backups);
+    }
+    Ok(chosen)
 }
 
 async fn missing_paths(host: &Remote, loss: &Loss) -> Result<BTreeSet<String>> {

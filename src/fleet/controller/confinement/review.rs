@@ -112,6 +112,13 @@ impl Review<'_> {
         let given = Given { first: Project::default(), now: self.state.now, blob: &blob };
         let after = apply(self.state, self.project, change, &given)?;
         let (claims, project) = (self.claims(), &after.project);
+        for name in
+            self.state.projects.get(self.project).into_iter().flat_map(|old| old.services.keys())
+        {
+            claims
+                .backup(name, project.services.get(name))
+                .map_err(|forbidden| forbidden.of(name))?;
+        }
         let check = |(name, service): (&String, &Service)| {
             let raw = after.blobs.get(&service.template).or(self.blob(&service.template));
             let template = raw.and_then(|raw| Template::decode(&raw.0).ok()).unwrap_or_default();

@@ -107,7 +107,8 @@ impl Lead {
     fn tend(&mut self, state: &State, settings: &Settings, name: &str, site: &Site) {
         let (ready, none, now) = (ready(state, name, site), Name::default(), wall_seconds());
         let record = state.ingress.names.get(name).unwrap_or(&none);
-        let Some(account) = state.ingress.account.as_ref().filter(|_| !ready.is_empty()) else {
+        let may_order = !ready.is_empty() && !state.backups.settings.is_drill;
+        let Some(account) = state.ingress.account.as_ref().filter(|_| may_order) else {
             self.waiting.remove(name);
             return;
         };

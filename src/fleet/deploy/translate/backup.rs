@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::go_format::{millis, parse_bool, parse_duration_nanos};
-use fleet_types::backups::{Keep, Method, Rule};
+use fleet_types::backups::{Keep, Method, Rule, Test};
 use fleet_types::{OwnData, Placeholders};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -27,6 +27,7 @@ struct Written {
     stop: Option<Value>,
     command: Option<Value>,
     max_pause: Option<Value>,
+    test: Option<Value>,
 }
 
 impl Draft<'_> {
@@ -78,7 +79,7 @@ impl Draft<'_> {
 }
 
 fn read(value: &Value) -> std::result::Result<Rule, String> {
-    let Written { every, keep, stop, command, max_pause } = Written::deserialize(value)
+    let Written { every, keep, stop, command, max_pause, test } = Written::deserialize(value)
         .map_err(|why| format!("write {{ every: 1h, keep: {{ daily: 14 }} }}; {why}"))?;
     let every = every.map_or(Some(DAY), |value| duration(&value).filter(|time| *time >= EVERY_MIN));
     let every = every.ok_or("every must be a time of at least 10s, such as 1h or 2d")? / 1000;
@@ -89,15 +90,7 @@ fn read(value: &Value) -> std::result::Result<Rule, String> {
         Some(_) if stops || max_pause.is_some() => {
             return Err("command excludes stop and max_pause".to_owned());
         }
-        Some(Value::String(line)) if !line.trim().is_empty() => {
-            Method::Command(vec!["sh".into(), "-c".into(), line])
-        }
-        Some(Value::Array(words)) if !words.is_empty() => {
-            Method::Command(words.iter().map(text).collect())
-        }
-        Some(_) => {
-            return Err("command must be a line for the shell, or a list of words".to_owned());
-        }
+        Some(command) => Method::Command(read_command("command", command)?),
         None if stops => Method::Stop,
         None => Method::Pause,
     };
@@ -106,7 +99,20 @@ fn read(value: &Value) -> std::result::Result<Rule, String> {
     });
     let pause_millis = pause.ok_or("max_pause must be a time of at most 1h, such as 10s")?;
     let usual = || Ok(USUAL_KEEP.map(|(period, count)| (period.to_owned(), count)).into());
-    Ok(Rule { every, keep: keep.map_or_else(usual, read_keep)?, method, pause_millis })
+    let test = match test.map(|value| (parse_bool(&text(&value)), value)) {
+        None | Some((Some(true), _)) => None,
+        Some((Some(false), _)) => Some(Test::Off),
+        Some((None, command)) => Some(Test::Command(read_command("test", command)?)),
+    };
+    Ok(Rule { every, keep: keep.map_or_else(usual, read_keep)?, method, pause_millis, test })
+}
+
+fn read_command(key: &str, command: Value) -> std::result::Result<Vec<String>, String> {
+    match command {
+        Value::String(line) if !line.trim().is_empty() => Ok(vec!["sh".into(), "-c".into(), line]),
+        Value::Array(words) if !words.is_empty() => Ok(words.iter().map(text).collect()),
+        _ => Err(format!("{key} must be a line for the shell, or a list of words")),
+    }
 }
 
 fn read_keep(written: BTreeMap<String, Value>) -> std::result::Result<Keep, String> {
@@ -137,12 +143,18 @@ mod tests {
     #[test]
     fn each_key_is_honoured_or_refused() {
         let rule = read(
-            &json!({"every": "2d", "keep": {"daily": "3"}, "stop": "true", "max_pause": "1m30s"}),
+            &json!({"every": "2d", "keep": {"daily": "3"}, "stop": "true", "max_pause": "1m30s", "test": false}),
         );
         let keep = [("daily".to_owned(), 3)].into();
         assert_eq!(
             rule,
-            Ok(Rule { every: 172_800, keep, method: Method::Stop, pause_millis: 90_000 })
+            Ok(Rule {
+                every: 172_800,
+                keep,
+                method: Method::Stop,
+                pause_millis: 90_000,
+                test: Some(Test::Off)
+            })
         );
         for (written, expected) in [
             (json!({"evry": "1h"}), "unknown field"),
@@ -151,6 +163,7 @@ mod tests {
             (json!({"keep": {"days": 3}}), "not days"),
             (json!({"keep": {"daily": -1}}), "number of backups"),
             (json!({"command": "dump", "stop": true}), "excludes"),
+            (json!({"test": {}}), "test must be"),
             (json!({"command": []}), "list of words"),
         ] {
             assert!(read(&written).unwrap_err().contains(expected), "{written}");

@@ -1,6 +1,5 @@
 //! Watches one process of restic. By itself, restic would try for a long time to reach a target that is gone.
 
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,7 +9,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::sleep;
 
-use crate::volumes::{Result, VolumeError};
+use super::error::{Result, failure};
+use super::messages::Messages;
 
 /// A process is given up if it reads and writes less than [`PROGRESS_BYTES`] in this time.
 const STALL_MAX: Duration = Duration::from_mins(2);
@@ -22,32 +22,34 @@ const RETRIES_MIN: u32 = 6;
 const RETRY_GAP: Duration = Duration::from_secs(30);
 /// Maximum length of its output, and of its messages, in bytes.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
-/// How many of its last messages an error has, and how many characters of each.
-const LINES_MAX: usize = 4;
-const LINE_CHARS_MAX: usize = 300;
 
-/// Returns the output. Dropping the future kills the process.
+/// Returns the output, if that is piped. Dropping the future kills the process.
 pub(super) async fn run(mut command: Command) -> Result<Vec<u8>> {
-    command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn().map_err(|error| match error.kind() {
-        ErrorKind::NotFound => {
-            VolumeError("the program restic is missing; install the package restic".to_owned())
-        }
-        _ => VolumeError(format!("restic can't be started: {error}")),
+    command.stderr(Stdio::piped()).kill_on_drop(true);
+    let mut child = command.spawn().map_err(|error| {
+        let program = command.as_std().get_program().display();
+        failure(match error.kind() {
+            ErrorKind::NotFound => format!("the program {program} is missing; install it"),
+            _ => format!("{program} can't be started: {error}"),
+        })
     })?;
-    let (Some(id), Some(stdout), Some(stderr)) =
-        (child.id(), child.stdout.take(), child.stderr.take())
-    else {
-        return Err(VolumeError("restic has ended at once".to_owned()));
+    let (Some(id), Some(stderr)) = (child.id(), child.stderr.take()) else {
+        return Err(failure("restic has ended at once"));
     };
-    let (mut output, mut lines) = (Vec::new(), VecDeque::new());
-    let reading = async { stdout.take(OUTPUT_BYTES_MAX).read_to_end(&mut output).await };
+    let stdout = child.stdout.take();
+    let mut output = Vec::new();
+    let mut messages = Messages::default();
+    let reading = async {
+        let Some(stdout) = stdout else { return Ok(0) };
+        stdout.take(OUTPUT_BYTES_MAX).read_to_end(&mut output).await
+    };
     let ended = tokio::select! {
-        ended = futures::future::try_join3(child.wait(), reading, read_messages(stderr, &mut lines)) => ended,
+        ended = futures::future::try_join3(child.wait(), reading, read_messages(stderr, &mut messages)) => ended,
         () = stall(id) => Err(io::Error::other("the target doesn't answer")),
     };
-    let messages = Vec::from(lines).join(" ");
-    Err(VolumeError(match ended {
+    let fault = messages.fault(ended.as_ref().ok().and_then(|(status, ..)| status.code()));
+    let messages = messages.text();
+    Err(fault.because(match ended {
         Ok((status, ..)) if status.success() => return Ok(output),
         Ok((status, ..)) if messages.is_empty() => format!("restic has ended with {status}"),
         Ok(_) => format!("restic: {messages}"),
@@ -56,32 +58,11 @@ pub(super) async fn run(mut command: Command) -> Result<Vec<u8>> {
     }))
 }
 
-async fn read_messages(
-    stderr: impl AsyncRead + Unpin,
-    last: &mut VecDeque<String>,
-) -> io::Result<()> {
-    let (mut lines, mut retries) =
-        (BufReader::new(stderr.take(OUTPUT_BYTES_MAX)).split(b'\n'), None);
+async fn read_messages(stderr: impl AsyncRead + Unpin, messages: &mut Messages) -> io::Result<()> {
+    let mut lines = BufReader::new(stderr.take(OUTPUT_BYTES_MAX)).split(b'\n');
+    let mut retries = None;
     while let Some(line) = lines.next_segment().await? {
-        // With `--json`, later versions wrap their messages.
-        let wrapped: serde_json::Value = serde_json::from_slice(&line).unwrap_or_default();
-        let message = wrapped["message"].as_str().or(wrapped["error"]["message"].as_str());
-        let line = message.map_or_else(|| String::from_utf8_lossy(&line), Into::into);
-        // The other lines are those of a stack trace.
-        if !line.contains(' ') || line.starts_with('\t') {
-            continue;
-        }
-        let retried =
-            line.split_once("retrying after ").and_then(|(_, rest)| rest.split_once(": "));
-        let text =
-            retried.map_or(&*line, |(_, cause)| cause).chars().take(LINE_CHARS_MAX).collect();
-        if retried.is_some() {
-            last.clear();
-        } else if last.len() == LINES_MAX {
-            last.pop_front();
-        }
-        last.push_back(text);
-        if retried.is_some() {
+        if messages.add(&line) {
             let now = time::now();
             let (first, count) = retries
                 .filter(|(_, _, latest)| now - *latest < RETRY_GAP)

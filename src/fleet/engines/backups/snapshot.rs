@@ -2,25 +2,34 @@
 //!
 //! | snapshot | tags | content |
 //! |---|---|---|
-//! | a service | `PROJECT/SERVICE`, `origin=HASH`, and `FOLDER=BYTES` for each part | a folder for each part, and `user-range.json` |
+//! | a service | `PROJECT/SERVICE`, `origin=HASH`, `FOLDER=BYTES` for each part, `identity=HASH` for each path, `doubt=NAME`, `holes` | a folder for each part, `user-range.json`, and with the last tag `holes.json` |
+//! | data that may not be of one moment | `unfinished` | the same |
+//! | where a history comes from | `lineage` | `content`, a `Lineage` |
 //! | the cluster | `cluster` | `content`, as from `snapshot save` |
 //! | an image that no registry has | `image=ID` | `content`, as from `docker save` |
 //! | a large read-only path as it was deployed | `tree=PROJECT/ID` | `content` |
 //! | a read-only path as it is | `original=PROJECT/KEY` | `content` |
+//!
+//! All but the unfinished ones also have `number=N`, unless they have the first format.
 
 use fleet_types::backups::{Part, Place, Saved};
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
+use serde_json::json;
 
 /// The tag of the cluster's own backups.
 pub const CLUSTER_TAG: &str = "cluster";
 /// The one name in each snapshot of the cluster's repository.
 pub const ONLY_NAME: &str = "content";
-/// The beginning of a tag that is the same for all backups of the same folders.
-pub const ORIGIN: &str = "origin=";
-/// For how long the last backup of folders that were replaced stays, in seconds.
-const REPLACED_SECONDS: u64 = 30 * 24 * 3600;
+/// The tag of a snapshot that is no backup yet.
+pub const UNFINISHED_TAG: &str = "unfinished";
+/// The file in a backup with the range of users that its host had.
+pub const RANGE_FILE: &str = "user-range.json";
+/// The file in a backup that lists its sparse files.
+pub const HOLES_FILE: &str = "holes.json";
+pub(super) const LINEAGE_TAG: &str = "lineage";
+const HOLES_TAG: &str = "holes";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// The tag for an image.
@@ -49,8 +58,28 @@ pub fn folder_of(part: &Part) -> String {
     format!("{kind}/{}", utf8_percent_encode(name, ENCODED))
 }
 
-/// The tag for a part with this size.
-pub fn part_tag(part: &Part, bytes: u64) -> String {
+/// The tag for the number of a backup.
+pub fn number_tag(number: u64) -> String {
+    format!("number={number}")
+}
+
+/// The tags for the backup of a service.
+pub fn tags_of(saved: &Saved) -> Vec<String> {
+    let mut tags =
+        vec![saved.service.clone(), number_tag(saved.number), format!("origin={}", saved.origin)];
+    tags.extend(saved.parts.iter().map(|(part, bytes)| part_tag(part, *bytes)));
+    tags.extend(saved.identities.iter().map(|identity| format!("identity={identity}")));
+    tags.extend(
+        saved
+            .doubts
+            .iter()
+            .map(|doubt| format!("doubt={}", json!(doubt).as_str().unwrap_or_default())),
+    );
+    tags.extend(saved.has_holes.then(|| HOLES_TAG.to_owned()));
+    tags
+}
+
+fn part_tag(part: &Part, bytes: u64) -> String {
     format!("{}={bytes}", folder_of(part))
 }
 
@@ -76,6 +105,8 @@ pub struct Snapshot {
     pub id: String,
     /// Its tags.
     pub tags: Vec<String>,
+    /// The id that it had before its tags were changed.
+    pub original: String,
     time: String,
 }
 
@@ -86,62 +117,72 @@ impl Snapshot {
         time.map_or(0, |time| time.as_second().max(0).unsigned_abs())
     }
 
-    /// What it is as the backup of a service.
-    pub fn saved(&self, place: &Place) -> Saved {
-        let parts = self.tags.iter().filter_map(|tag| part_of(tag)).collect();
-        Saved {
+    /// Whether it has this tag.
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.tags.iter().any(|own| own == tag)
+    }
+
+    fn values(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn number(&self) -> Option<u64> {
+        self.values("number").find_map(|text| text.parse().ok()).filter(|number| *number > 0)
+    }
+
+    /// As [`Saved::rank`].
+    pub fn rank(&self) -> u64 {
+        self.number().unwrap_or_else(|| self.time())
+    }
+
+    fn service(&self) -> Option<&String> {
+        self.tags.iter().find(|tag| tag.contains('/') && !tag.contains('='))
+    }
+
+    pub(super) fn is_backup(&self) -> bool {
+        self.has_tag(CLUSTER_TAG) || self.service().is_some()
+    }
+
+    /// What it is as the backup of a service, if it is one.
+    pub fn saved(&self, place: &Place) -> Option<Saved> {
+        Some(Saved {
             id: self.id.clone(),
+            service: self.service()?.clone(),
+            number: self.number().unwrap_or(0),
             time: self.time(),
             place: place.clone(),
-            parts,
+            parts: self.tags.iter().filter_map(|tag| part_of(tag)).collect(),
+            doubts: self
+                .values("doubt")
+                .filter_map(|name| serde_json::from_value(name.into()).ok())
+                .collect(),
+            origin: self.values("origin").collect(),
+            identities: self.values("identity").map(str::to_owned).collect(),
+            has_holes: self.has_tag(HOLES_TAG),
             ..Saved::default()
-        }
-    }
-}
-
-/// What restic would do with the snapshots of one service.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Selection {
-    keep: Option<Vec<Snapshot>>,
-    remove: Option<Vec<Snapshot>>,
-}
-
-impl Selection {
-    /// The ids to remove. After `down -v` and `up`, the backups of the empty volume must not push out the last one with data.
-    pub(super) fn removable(&self, now: u64) -> impl Iterator<Item = &str> {
-        let origin =
-            |snapshot: &Snapshot| snapshot.tags.iter().find(|tag| tag.starts_with(ORIGIN)).cloned();
-        let all = self.keep.iter().chain(&self.remove).flatten();
-        let has_successor = move |old: &Snapshot| {
-            all.clone().any(|other| origin(other) == origin(old) && other.time() > old.time())
-        };
-        let old = self
-            .remove
-            .iter()
-            .flatten()
-            .filter(move |old| has_successor(old) || old.time() + REPLACED_SECONDS < now);
-        old.map(|snapshot| snapshot.id.as_str())
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::backups::Doubt;
+
     use super::*;
 
     #[test]
-    fn the_last_backup_of_a_deleted_volume_stays_for_a_month() {
-        let of = |origin, id: &str| Snapshot {
-            id: id.into(),
-            tags: vec![format!("{ORIGIN}{origin}")],
-            time: format!("1970-01-01T00:00:0{id}Z"),
+    fn the_tags_of_both_formats_are_read() {
+        let read = |tags: &str| {
+            let tags = tags.split(',').map(str::to_owned).collect();
+            let snapshot =
+                Snapshot { tags, time: "1970-01-01T00:01:00Z".into(), ..Snapshot::default() };
+            snapshot.saved(&Place::default()).unwrap()
         };
-        let selection = Selection {
-            keep: Some(vec![of("new", "4")]),
-            remove: Some(vec![of("new", "3"), of("old", "2"), of("old", "1")]),
-        };
-        assert_eq!(selection.removable(100).collect::<Vec<_>>(), ["3", "1"]);
-        assert_eq!(selection.removable(100 + REPLACED_SECONDS).count(), 3);
+        let first = read("shop/db,origin=ab,volumes/data=7");
+        assert_eq!((first.service.as_str(), first.rank(), first.bytes()), ("shop/db", 60, 7));
+        let tags = "shop/db,number=3,origin=ab,volumes/data=7,identity=cd,doubt=sqlite_log,holes";
+        assert_eq!((read(tags).rank(), read(tags).doubts), (3, [Doubt::SqliteLog].into()));
+        assert_eq!(tags_of(&read(tags)).join(","), tags);
     }
 
     #[test]

@@ -64,4 +64,8 @@ pub struct PathFacts {
     pub mark: Option<PathBuf>,
     /// The range of the host's Engine.
     pub user_range: UserRange,
+    /// A text that is the same on hosts which share their kernel and this very file or folder, as system containers may.
+    pub identity: Option<String>,
+    /// Whether it is on NFS or the like.
+    pub is_on_file_server: bool,
 }

@@ -17,9 +17,9 @@ use super::engine::{Engine, Result, ask, failure, is_conflict};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
-use super::{bindings, files, request};
+use super::{bindings, request};
 use crate::runtime::{Creation, RuntimeError};
-use crate::volumes::Seeds;
+use crate::volumes::{Gate, Seeds};
 
 /// How long a new network of the cluster may take to appear in the Engine.
 const NETWORK_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ impl Docker {
         let folders = self.folders_of([project, instance, incarnation]);
         findings.sources = self.sources(&folders, project, template);
         // A changed original stays in use even if the new template comes from another machine.
-        for file in written.iter().filter(|file| files::differs(&file.path, &file.hash)) {
+        for file in written.iter().filter(|file| crate::files::differs(&file.path, &file.hash)) {
             let all = template.deliveries.iter().zip(&mut findings.sources);
             for (_, source) in all.filter(|(delivery, _)| delivery.name == file.name) {
                 source.clone_from(&file.path);
@@ -99,7 +99,8 @@ impl Docker {
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
         let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let id = match engine.client.create_container(Some(options), body).await {
+        let gate = Gate::of(self.options.files.root());
+        let id = match Box::pin(gate.create_container(&engine.client, options, body)).await {
             Ok(created) => created.id,
             Err(error) => self.recover(&engine, creation, &name, error).await?,
         };

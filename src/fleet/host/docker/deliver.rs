@@ -13,9 +13,11 @@ use tokio::time::sleep;
 
 use super::engine::Result;
 use super::files::Folders;
+use super::request;
 use super::runtime::Docker;
-use super::{files, request};
-use crate::files::{FileKeeper, Readiness, note_covered};
+use crate::files::{
+    FileKeeper, Readiness, deliver, is_sent, note_covered, remap_owners, write_private,
+};
 use crate::runtime::RuntimeError;
 
 /// How long a new container waits for the latest state of an original, before it gets what was deployed. A leader of
@@ -77,7 +79,7 @@ impl Docker {
         let (keeper, project) = (self.options.files.clone(), project.to_owned());
         self.on_disk("write the container's files", move || {
             if !hooks.is_empty() {
-                files::write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
+                write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
             }
             copies.iter().try_for_each(|(path, delivery)| {
                 write_copy((&keeper, &project), path, delivery, is_starting)
@@ -144,25 +146,6 @@ impl Docker {
     }
 }
 
-/// Gives a secret or a config the owners that the container shall see. The copy of a mounted path keeps those of
-/// its original, and so does a file whose owner is in a range already.
-fn remap_owners(delivery: &mut Delivery, (uid, gid): (u32, u32)) {
-    if is_sent(delivery) || delivery.kind == DeliveryKind::Writable {
-        return;
-    }
-    let remap =
-        |id: u32, first: u32| if id > u32::from(u16::MAX) { id } else { id.saturating_add(first) };
-    for entry in &mut delivery.entries {
-        (entry.uid, entry.gid) = (remap(entry.uid, uid), remap(entry.gid, gid));
-    }
-}
-
-/// Whether other hosts may send this delivery, or a later state of it.
-fn is_sent(delivery: &Delivery) -> bool {
-    delivery.kind == DeliveryKind::ReadOnly
-        && (delivery.tree.is_some() || delivery.original.is_some())
-}
-
 fn write_copy(
     (keeper, project): (&FileKeeper, &str),
     path: &Path,
@@ -189,6 +172,6 @@ fn write_copy(
         _ if delivery.tree.is_some() && !path.exists() => {
             Err(io::Error::other(format!("the host lacks {}", delivery.name)))
         }
-        _ => files::deliver(path, delivery, is_starting),
+        _ => deliver(path, delivery, is_starting),
     }
 }

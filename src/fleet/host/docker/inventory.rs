@@ -28,6 +28,7 @@ impl Docker {
             _ => read(&engine, &self.options.node_id).await?,
         };
         let files = inventory.files.insert(self.options.files.inventory());
+        files.has_restic = Some(engines::backups::Restic::is_installed());
         inventory.saved_logs = self.options.logs.as_ref().map(LogKeeper::inventory);
         let mut cache = self.cache.lock();
         if let Some(root) = engine.folders.first() {

@@ -221,6 +221,11 @@ impl Observed {
 fn health(found: &ContainerInspectResponse) -> Option<Health> {
     match found.state.as_ref()?.health.as_ref().and_then(|health| health.status) {
         Some(HealthStatusEnum::HEALTHY) => Some(Health::Healthy),
+        Some(HealthStatusEnum::UNHEALTHY)
+            if found.id.as_deref().is_some_and(base::pauses::is_excused) =>
+        {
+            Some(Health::Healthy)
+        }
         Some(HealthStatusEnum::UNHEALTHY) => Some(Health::Unhealthy),
         Some(HealthStatusEnum::STARTING) => Some(Health::Starting),
         _ => {

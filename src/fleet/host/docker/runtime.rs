@@ -186,6 +186,7 @@ impl Docker {
             .map(i64::from)
             .or(container.config.as_ref().and_then(|config| config.stop_timeout));
         let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
+        crate::volumes::end_pause(self.options.files.root(), id);
         let _absence = Box::pin(self.leave(&whole, grace)).await;
         if observed.report.phase == fleet_types::Phase::Running
             && let Ok(stored) = tokio::fs::read(self.folders(observed).hooks()).await

@@ -11,12 +11,14 @@
 //! | `receive` | the receiver's side of a transfer |
 //! | `copy` | makes a path equal to a tree |
 //! | `originals` | scans the paths that other hosts follow |
+//! | `delivery` | writes the files that are in a template |
 //! | `data` | the place of a project's writable paths, and the writable files that earlier releases have sent |
 //!
 //! The package's unit knows the folders by their names, `delivered-*`, because it must not change their owners.
 
 mod copy;
 mod data;
+mod delivery;
 mod keeper;
 mod originals;
 mod receive;
@@ -25,6 +27,7 @@ mod store;
 mod tests;
 
 pub(crate) use copy::{beside, note_covered, present, remove_all};
+pub(crate) use delivery::{deliver, differs, is_sent, remap_owners, write_private};
 pub use keeper::FileKeeper;
 pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE, below};
 pub(crate) use store::{names, write};

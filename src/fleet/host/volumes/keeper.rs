@@ -60,8 +60,8 @@ impl Keeper {
     pub fn new(tasks: Tasks, files: FileKeeper, logs: LogKeeper) -> Self {
         let (arriving, renaming) = Default::default();
         Self(Arc::new(Inner {
+            backups: Backups::new(files.root(), &tasks),
             tasks,
-            backups: Backups::new(files.root()),
             files,
             logs,
             working: Semaphore::new(WORKING_MAX),
@@ -91,7 +91,8 @@ impl Keeper {
                 self.0.files.serve((&project, request), input, output).await
             }
             Ok(Request::Backups(request)) => {
-                self.0.backups.serve(request, input.unsplit(output)).await
+                let served = self.0.backups.serve(request, input.unsplit(output)).await;
+                served.map_err(|error| VolumeError(error.text))
             }
             Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
             Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {

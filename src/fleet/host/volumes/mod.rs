@@ -13,8 +13,8 @@ mod shelf;
 mod sizes;
 mod verify;
 
-pub use backups::Backups;
-pub(crate) use backups::Seeds;
+pub use backups::{Backups, Gate};
+pub(crate) use backups::{Seeds, end_pause};
 pub use keeper::Keeper;
 pub(crate) use shelf::{remapped_root, remaps_users};
 pub(crate) use sizes::Sizes;

@@ -28,7 +28,42 @@ const LOST_AND_FOUND: &str = "lost+found";
 pub(super) fn look(path: &Path, user_range: UserRange) -> io::Result<PathFacts> {
     let real = real_path(path)?;
     let mark = Some(beside(&real, MARK)).filter(|mark| mark.exists());
-    Ok(PathFacts { kind: kind_of(&real)?, real, mark, user_range })
+    Ok(PathFacts {
+        kind: kind_of(&real)?,
+        identity: identity(&real),
+        is_on_file_server: is_on_file_server(&real),
+        real,
+        mark,
+        user_range,
+    })
+}
+
+fn is_on_file_server(path: &Path) -> bool {
+    /// NFS, CIFS, SMB2, Ceph, FUSE, 9P, GFS2, OCFS2 and Lustre. Source: `statfs(2)`.
+    const SHARED: [u32; 9] = [
+        0x6969,
+        0xFF53_4D42,
+        0xFE53_4D42,
+        0x00C3_6400,
+        0x6573_5546,
+        0x0102_1997,
+        0x0116_1970,
+        0x7461_636F,
+        0x0BD0_0BD0,
+    ];
+    rustix::fs::statfs(path)
+        .is_ok_and(|disk| u32::try_from(disk.f_type).is_ok_and(|kind| SHARED.contains(&kind)))
+}
+
+/// See [`PathFacts::identity`]. Machines from one image have the same inodes, so it also needs the same kernel.
+pub(super) fn identity(path: &Path) -> Option<String> {
+    let found = fs::metadata(path).ok()?;
+    let facts = (path, boot_id().ok()?, found.dev(), found.ino(), found.created().ok());
+    Some(format!("{:.12}", engines::files::hash(format!("{facts:?}").as_bytes())))
+}
+
+pub(super) fn boot_id() -> io::Result<String> {
+    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 
 fn real_path(path: &Path) -> io::Result<PathBuf> {
@@ -182,7 +217,7 @@ fn open_without_link(path: &Path) -> io::Result<File> {
 }
 
 /// New folders get the mode that Docker gives them, whatever the agent's umask is.
-fn create_folders(path: &Path) -> io::Result<()> {
+pub(super) fn create_folders(path: &Path) -> io::Result<()> {
     let missing: Vec<_> = path.ancestors().take_while(|folder| !folder.exists()).collect();
     missing.into_iter().rev().try_for_each(|folder| {
         fs::create_dir(folder)?;

@@ -1,10 +1,23 @@
-//! Finds the data of services, and decides how those of a lost host come back. [`fleet_types::backups`] explains backups.
+//! Decides all about the backups of services. [`fleet_types::backups`] explains them.
 //!
-//! `losses` finds what is lost, and `recovery` chooses the backups and the host. The controller restores the data first, and
+//! `repositories` says where a backup goes and which ones are missing, and `retention` which ones are deleted. `selection`
+//! chooses the backups for a restore, and `restore` makes its plan.
+//!
+//! `losses` finds what is lost with a host, and `recovery` chooses the new one. The controller restores the data first, and
 //! then writes all records in one transaction. Until then the services wait, so an interrupted recovery can be repeated.
 
 mod losses;
 mod recovery;
+mod repositories;
+mod restore;
+mod retention;
+mod selection;
 
 pub use losses::{Loss, LostService, losses, parts};
 pub use recovery::Recovery;
+pub use repositories::{NoPlace, choose_place, has_last, missing, new_place, next_number};
+pub use restore::Restorer;
+pub use retention::{expired, is_of_last_moment};
+pub use selection::{NoRestore, by_id, select};
+
+pub use crate::mounts::{MountedPart, mounted_parts, mounted_paths};

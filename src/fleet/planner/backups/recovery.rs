@@ -18,23 +18,26 @@ pub struct Recovery<'a> {
     pub backups: Vec<(&'a LostService, Saved)>,
     /// The paths that services only read, and that the new host lacks.
     pub missing_paths: BTreeSet<String>,
+    /// The paths that the new host shares with the lost one, as on a file server. They are not restored.
+    pub alive_paths: BTreeSet<Part>,
 }
 
 impl<'a> Recovery<'a> {
-    /// `newest` has the last backup of each service by its name. Shared data comes from the newest one that has it, unless
+    /// `newest` has the chosen backups of each service by its name. Shared data comes from the newest one that has it, unless
     /// that has only a piece of what another one has of one moment.
-    pub fn new(loss: &'a Loss, newest: &BTreeMap<String, Saved>) -> Self {
-        let found =
-            loss.services.iter().filter_map(|lost| Some((lost, newest.get(&lost.name())?.clone())));
-        let (mut backups, mut taken): (Vec<_>, Vec<Part>) = (found.collect(), Vec::new());
-        let has = |saved: &Saved, part: &Part| saved.parts.iter().any(|(own, _)| own == part);
+    pub fn new(loss: &'a Loss, newest: &BTreeMap<String, Vec<Saved>>) -> Self {
+        let found = loss.services.iter().flat_map(|lost| {
+            newest.get(&lost.name()).into_iter().flatten().map(move |saved| (lost, saved.clone()))
+        });
+        let mut backups: Vec<_> = found.collect();
+        let mut taken = Vec::<Part>::new();
         let is_piece = |one: &Saved| {
-            newest.values().any(|other| {
+            newest.values().flatten().any(|other| {
                 other.parts.len() > one.parts.len()
-                    && one.parts.iter().all(|(part, _)| has(other, part))
+                    && one.parts.iter().all(|(part, _)| other.has(part))
             })
         };
-        backups.sort_by_key(|(_, saved)| (!is_piece(saved), saved.time));
+        backups.sort_by_key(|(_, saved)| (!is_piece(saved), saved.rank()));
         for (lost, saved) in backups.iter_mut().rev() {
             saved.parts.retain(|(part, _)| match part {
                 Part::Anonymous(_) => lost.own_data == Some(OwnData::Named),
@@ -43,7 +46,7 @@ impl<'a> Recovery<'a> {
             taken.extend(saved.parts.iter().map(|(part, _)| part.clone()));
         }
         backups.retain(|(_, saved)| !saved.parts.is_empty());
-        Self { loss, backups, missing_paths: BTreeSet::new() }
+        Self { loss, backups, missing_paths: BTreeSet::new(), alive_paths: BTreeSet::new() }
     }
 
     /// The named volumes that come back.
@@ -92,6 +95,15 @@ impl<'a> Recovery<'a> {
         let left = parts.filter(|part| !mounted().any(|own| own.covers(part)));
         left.map(|path| {
             format!("{path} is not restored, so a later \"up\" of its service starts without it.")
+        })
+        .collect()
+    }
+
+    /// A sentence for each doubtful backup.
+    pub fn warnings(&self) -> Vec<String> {
+        let all = self.backups.iter();
+        all.filter_map(|(lost, saved)| {
+            Some(format!("The backup of {} may lack data: {}.", lost.name(), saved.warning()?))
         })
         .collect()
     }
@@ -290,13 +302,13 @@ mod tests {
         assert!(all.len() == 1 && !Recovery::new(&all[0], &BTreeMap::new()).is_useful());
 
         let newest = [
-            ("p/db".into(), saved(1, &["/data", "/wal"])),
-            ("p/shipper".into(), saved(2, &["/wal"])),
+            ("p/db".into(), vec![saved(1, &["/data", "/wal"])]),
+            ("p/shipper".into(), vec![saved(2, &["/wal"])]),
         ];
         let recovery = Recovery::new(&all[0], &newest.clone().into());
         assert_eq!(
             recovery.backups.iter().map(|(_, saved)| saved).collect::<Vec<_>>(),
-            [&newest[0].1]
+            [&newest[0].1[0]]
         );
         state.data_homes.entry("p".into()).or_default().paths =
             ["/data".into(), "/reports".into()].into();

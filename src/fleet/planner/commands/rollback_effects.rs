@@ -20,6 +20,8 @@ enum Lack<'a> {
     Schedule(u64, &'a str),
     #[error("version {0} doesn't mount this volume in {1}; its data stays")]
     Mount(u64, &'a str),
+    #[error("version {0} doesn't back {1} up")]
+    Backup(u64, &'a str),
 }
 
 /// The decisions of the rollback that has made `after` out of `before`. The first one names the version.
@@ -57,6 +59,9 @@ fn losses<'a>(
     });
     let none = Service::default();
     let new = new.unwrap_or(&none);
+    if old.upkeep.backup.is_some() && new.upkeep.backup.is_none() {
+        all.push(("x-backup".to_owned(), Lack::Backup(version, name)));
+    }
     let routes = old.routes.iter().map(fleet_types::ingress::Route::url);
     let routes = routes.filter(|url| new.routes.iter().all(|route| route.url() != *url));
     all.extend(routes.map(|url| (url, Lack::Route(version, name))));

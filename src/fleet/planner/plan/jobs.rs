@@ -39,7 +39,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             view.state.journals.get(view.name).and_then(|journal| journal.schedules.get(name));
         let mut mark = stored.cloned().unwrap_or_default();
         match Timetable::of(cron) {
-            _ if service.goal != Goal::Running => (mark.cron, mark.stall) = (None, None),
+            _ if service.goal != Goal::Running || view.state.backups.settings.is_drill => {
+                (mark.cron, mark.stall) = (None, None);
+            }
             Ok(table) => self.keep_time((cron, &table), &mut mark, open.first().copied()),
             Err(error) => self.draft.block(name, &Blocker::Schedule(error)),
         }

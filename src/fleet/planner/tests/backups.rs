@@ -16,6 +16,7 @@ fn backed_up() -> State {
     let place = Place {
         owner: Machine::named(&state, "h1").unwrap(),
         keeper: Machine::named(&state, "h2"),
+        generation: 0,
     };
     let last =
         Saved { time: 5, place, parts: vec![(Part::Volume("data".into()), 7)], ..Saved::default() };

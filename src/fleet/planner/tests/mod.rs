@@ -1,5 +1,6 @@
 //! Scenarios of the planner.
 
+mod backup_histories;
 mod backups;
 mod creating;
 mod dry_runs;

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{Saved, Target};
+use super::records::Target;
+use super::restore::{RestorePlan, RestoreRequest};
+use super::saved::Saved;
 
 /// The body of `PUT /v1/internal/compose/backups`. A service is named `PROJECT/SERVICE`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,6 +32,30 @@ pub enum BackupCommand {
     MoveTarget(Target),
     /// Lets the only host of a restored cluster forget the others, and get the images and files.
     Rebuild,
+    /// Announces a restore of the cluster's state from this target, and whether that is a drill.
+    PrepareRestore(Target, bool),
+    /// The answer is whether this cluster is a drill.
+    IsDrill,
+    /// Backs up the cluster's state. The answer is that of [`Self::Now`].
+    SaveCluster,
+    /// Calls the doubts about the last backup of a service harmless.
+    Accept(String),
+    /// Deletes the backup of a service with this id.
+    Remove(String, String),
+    /// Mends or replaces the damaged repositories. The answer is sentences on that, and then as for [`Self::Now`].
+    Repair,
+    /// Tests the last backup of a service, with this command if it has words. The answer is a sentence.
+    Test(String, Vec<String>),
+    /// The answer is a [`RestorePlan`].
+    Plan(RestoreRequest),
+    /// Carries a plan out, unless it is outdated. The answer is that of [`Self::Restore`].
+    CarryOut(RestoreRequest, RestorePlan),
+    /// Like [`Self::TryRecovery`], for these services and this backup.
+    TryRecoveryOf(RestoreRequest),
+    /// Like [`Self::Recover`], for these services and this backup.
+    RecoverOnly(RestoreRequest),
+    /// Copies the repositories that this host keeps to others. The answer is a [`Handover`] for each.
+    HandOver(String),
 }
 
 /// A service with data, and its last backup.
@@ -43,6 +69,22 @@ pub struct ServiceBackup {
     /// The last backup.
     pub last: Option<Saved>,
     /// Why the last attempt has failed.
+    pub failure: Option<String>,
+    /// When a backup has last passed a test.
+    pub tested: Option<u64>,
+    /// Why the last test has failed.
+    pub test_failure: Option<String>,
+}
+
+/// What has become of a repository whose keeper is about to be removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Handover {
+    /// The services with backups there.
+    pub services: Vec<String>,
+    /// The host that has got a copy.
+    pub keeper: Option<String>,
+    /// Why there is no copy, although the keeper and another host are up.
     pub failure: Option<String>,
 }
 

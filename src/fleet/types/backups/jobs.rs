@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use super::records::{Attempts, Machine, Place};
+use super::records::{Attempts, Machine, Method, Place, Test};
 use crate::state::State;
 
 const DAY: u64 = 24 * 3600;
 /// How long a new job waits, and one whose basis has changed. A new database has its files by then.
 const SETTLING: u64 = 60;
-/// The longest pause after a failure.
+const WEEK: u64 = 7 * DAY;
+/// The longest pause after a failed backup, and after one that stops its service.
 const RETRY_MAX: u64 = 300;
+const STOPPING_RETRY_MAX: u64 = 3600;
 /// A job is late if it has not succeeded for two intervals and this time.
 const LATE: u64 = 600;
 
@@ -20,6 +22,8 @@ const LATE: u64 = 600;
 pub enum Task {
     /// Backs up the second, a service of the first.
     Service(String, String),
+    /// Tests the last backup of the service with this full name.
+    Test(String),
     /// Backs up the cluster.
     Cluster,
     /// Deletes the data that no backup needs.
@@ -39,6 +43,8 @@ pub struct Job {
     pub worker: Option<String>,
     /// The time between two runs.
     pub every: u64,
+    /// The pause after a failure.
+    pub retry: u64,
     /// A text that changes when the job has to run early. If it is empty, even the first run waits for `every`.
     pub basis: String,
 }
@@ -46,7 +52,7 @@ pub struct Job {
 impl fmt::Display for Task {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let owner = |place: &Option<Place>| match place {
-            Some(Place { owner, keeper: Some(keeper) }) => {
+            Some(Place { owner, keeper: Some(keeper), .. }) => {
                 format!("{} on {}", owner.name, keeper.name)
             }
             Some(Place { owner, .. }) => owner.name.clone(),
@@ -54,6 +60,7 @@ impl fmt::Display for Task {
         };
         match self {
             Self::Service(project, service) => write!(f, "the backup of {project}/{service}"),
+            Self::Test(name) => write!(f, "the test of the backup of {name}"),
             Self::Cluster => f.write_str("the backup of the cluster"),
             Self::Prune(place) => write!(f, "the pruning of the backups of {}", owner(place)),
             Self::Check(place) => write!(f, "the check of the backups of {}", owner(place)),
@@ -63,6 +70,12 @@ impl fmt::Display for Task {
 }
 
 impl Job {
+    fn new(task: Task, worker: Option<&Machine>, every: u64, basis: String) -> Self {
+        // A check reads much, so it is not repeated every few minutes.
+        let retry = if basis.is_empty() { every / 24 } else { every.min(RETRY_MAX) };
+        Self { task, worker: worker.map(|host| host.name.clone()), every, retry, basis }
+    }
+
     /// Whether it should begin now.
     pub fn is_due(&self, attempts: &Attempts, now: u64) -> bool {
         let (last, pause) = if attempts.requested > attempts.answered {
@@ -70,11 +83,7 @@ impl Job {
         } else if attempts.basis != self.basis {
             (attempts.ended.max(attempts.since), self.every.min(SETTLING))
         } else if attempts.failure.is_some() {
-            // A check reads much, so it is not repeated every few minutes.
-            (
-                attempts.ended,
-                if self.basis.is_empty() { self.every / 24 } else { self.every.min(RETRY_MAX) },
-            )
+            (attempts.ended, self.retry)
         } else {
             (attempts.succeeded.unwrap_or(attempts.since), self.every)
         };
@@ -118,60 +127,109 @@ pub fn data_host(state: &State, project: &str, name: &str) -> Option<Machine> {
     }
 }
 
-/// All jobs, by the names of their [`Attempts`].
+/// The same for the service with the name `PROJECT/SERVICE`.
+pub fn host_of(state: &State, name: &str) -> Option<Machine> {
+    name.split_once('/').and_then(|(project, service)| data_host(state, project, service))
+}
+
+/// All jobs, by the names of their [`Attempts`]. A drill has none.
 pub fn jobs(state: &State) -> BTreeMap<String, Job> {
-    let url = state.backups.settings.target.as_ref().map(|target| target.url.as_str());
-    let (mut jobs, mut of_host) = (BTreeMap::new(), BTreeMap::<Machine, BTreeSet<String>>::new());
-    for (project, record) in state.projects.iter().filter(|(_, record)| !record.is_ending) {
-        for (name, service) in &record.services {
-            let Some(rule) = &service.upkeep.backup else { continue };
-            let host = data_host(state, project, name).unwrap_or_default();
-            let stored = state.backups.services.get(&format!("{project}/{name}"));
-            let is_lost = stored.is_some_and(|stored| stored.last.place.is_lost(state));
-            let (task, basis) = (
-                Task::Service(project.clone(), name.clone()),
-                format!("{} {} {is_lost}", host.id, url.unwrap_or_default()),
-            );
-            jobs.insert(
-                format!("service/{project}/{name}"),
-                Job { task, worker: Some(host.name.clone()), every: rule.every, basis },
-            );
-            of_host.entry(host).or_default().insert(format!("{project}/{name}"));
-        }
+    let mut jobs = BTreeMap::new();
+    if state.backups.settings.is_drill {
+        return jobs;
     }
-    let mut repositories = Vec::new();
-    if url.is_some() {
-        jobs.insert(
-            "cluster".to_owned(),
-            Job { task: Task::Cluster, worker: None, every: DAY, basis: fingerprint(state) },
-        );
-        repositories.push(("cluster", None));
+    let of_host = add_service_jobs(state, &mut jobs);
+    let seldom = |task, worker, every| Job::new(task, worker, every, String::new());
+    if state.backups.settings.target.is_some() {
+        jobs.insert("cluster".to_owned(), Job::new(Task::Cluster, None, DAY, fingerprint(state)));
+        jobs.insert("prune/cluster".to_owned(), seldom(Task::Prune(None), None, DAY));
+        jobs.insert("check/cluster".to_owned(), seldom(Task::Check(None), None, WEEK));
     }
     for (key, record) in &state.backups.repositories {
-        let owner = &record.place.owner;
-        if !record.place.is_lost(state) {
-            repositories.push((key, Some(record.place.clone())));
+        let place = &record.place;
+        let owner = Some(&place.owner).filter(|owner| !owner.is_gone(state));
+        if let Some(owner) = owner {
+            let kept = of_host.get(owner).cloned().unwrap_or_default();
+            let basis = format!("{kept:?}");
+            let job = Job::new(Task::Tidy(owner.clone(), kept), Some(owner), DAY, basis);
+            jobs.insert(format!("tidy/{}", owner.id), job);
         }
-        if owner.is_gone(state) {
-            continue;
+        if place.is_writable(state) {
+            jobs.insert(
+                format!("prune/{key}"),
+                seldom(Task::Prune(Some(place.clone())), owner, DAY),
+            );
         }
-        let kept = of_host.get(owner).cloned().unwrap_or_default();
-        let (basis, task) = (format!("{kept:?}"), Task::Tidy(owner.clone(), kept));
-        jobs.insert(
-            format!("tidy/{}", owner.id),
-            Job { task, worker: Some(owner.name.clone()), every: DAY, basis },
-        );
-    }
-    for (key, place) in repositories {
-        let is_orphan = place.as_ref().is_some_and(|place| place.owner.is_gone(state));
-        let worker = place.as_ref().filter(|_| !is_orphan).map(|place| place.owner.name.clone());
-        let job = |task, every| Job { task, worker: worker.clone(), every, basis: String::new() };
-        if !is_orphan {
-            jobs.insert(format!("prune/{key}"), job(Task::Prune(place.clone()), DAY));
+        if !place.is_lost(state) && (!record.is_closed || place.is_needed(state)) {
+            jobs.insert(
+                format!("check/{key}"),
+                seldom(Task::Check(Some(place.clone())), owner, WEEK),
+            );
         }
-        jobs.insert(format!("check/{key}"), job(Task::Check(place), 7 * DAY));
     }
     jobs
+}
+
+/// Returns the services with backups on each host.
+fn add_service_jobs(
+    state: &State,
+    jobs: &mut BTreeMap<String, Job>,
+) -> BTreeMap<Machine, BTreeSet<String>> {
+    let url = state.backups.settings.target.as_ref().map_or("", |target| &target.url);
+    let mut of_host = BTreeMap::<_, BTreeSet<_>>::new();
+    for (project, record) in state.projects.iter().filter(|(_, record)| !record.is_ending) {
+        for (service, own) in &record.services {
+            let Some(rule) = &own.upkeep.backup else { continue };
+            let name = format!("{project}/{service}");
+            let host = data_host(state, project, service).unwrap_or_default();
+            let stored = state.backups.services.get(&name);
+            let is_lost = stored.is_some_and(|stored| stored.last.place.is_lost(state));
+            let task = Task::Service(project.clone(), service.clone());
+            let mut job =
+                Job::new(task, Some(&host), rule.every, format!("{} {url} {is_lost}", host.id));
+            if rule.method == Method::Stop {
+                job.retry = rule.every.min(STOPPING_RETRY_MAX);
+            }
+            jobs.insert(format!("service/{name}"), job);
+            if stored.is_some() && rule.test != Some(Test::Off) {
+                let job = Job::new(Task::Test(name.clone()), Some(&host), WEEK, String::new());
+                jobs.insert(format!("test/{name}"), job);
+            }
+            of_host.entry(host).or_default().insert(name);
+        }
+    }
+    of_host
+}
+
+/// The jobs that run together with one that is due, and that one.
+///
+/// These are the backups of its project that are due too. A backup on its schedule also takes along those that run at least
+/// as often, so that they never drift apart.
+pub fn together(
+    state: &State,
+    jobs: &BTreeMap<String, Job>,
+    name: &str,
+    now: u64,
+) -> BTreeMap<String, Job> {
+    let Some(job) = jobs.get(name) else { return BTreeMap::new() };
+    let mut all = BTreeMap::from([(name.to_owned(), job.clone())]);
+    let Task::Service(project, _) = &job.task else { return all };
+    let prefix = format!("service/{project}/");
+    let of_project = jobs.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+    let known =
+        of_project.filter_map(|(name, job)| Some((name, job, state.backups.attempts.get(name)?)));
+    let scheduled = known.clone().filter(|(_, job, attempts)| {
+        job.is_due(attempts, now)
+            && attempts.failure.is_none()
+            && attempts.requested <= attempts.answered
+    });
+    let longest = scheduled.map(|(_, job, _)| job.every).max().unwrap_or(0);
+    for (name, job, attempts) in known {
+        if job.is_due(attempts, now) || job.every <= longest && attempts.failure.is_none() {
+            all.insert(name.clone(), job.clone());
+        }
+    }
+    all
 }
 
 /// Changes with the projects, the hosts and the places of data. Another release may compute another one, which costs one backup.
@@ -196,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_job_is_due_after_its_interval_a_failure_or_a_change() {
-        let job = Job { task: Task::Cluster, worker: None, every: 3600, basis: "a".into() };
+        let job = Job::new(Task::Cluster, None, 3600, "a".into());
         let new = Attempts { since: 10_000, ..Attempts::default() };
         let done =
             Attempts { ended: 10_010, succeeded: Some(10_000), basis: "a".into(), ..new.clone() };

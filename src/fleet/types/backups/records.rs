@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::Path;
 
 use record::{Raw, Record as _};
 use serde::{Deserialize, Serialize};
 
+use super::history::History;
+use super::saved::{Doubt, Part, Saved};
 use crate::state::{Standing, State, put};
 
 /// The key of the [`Settings`].
@@ -30,6 +31,19 @@ pub struct Rule {
     pub method: Method,
     /// The longest pause, in milliseconds.
     pub pause_millis: u64,
+    /// How a backup is tested. With `None`, the health check decides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub test: Option<Test>,
+}
+
+/// The key `test` of `x-backup`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Test {
+    /// No test runs by itself.
+    Off,
+    /// This command has to succeed in the container.
+    Command(Vec<String>),
 }
 
 /// How many backups stay, by the words of restic's options such as `--keep-daily`.
@@ -58,6 +72,12 @@ pub struct Settings {
     pub target: Option<Target>,
     /// The passwords of this target and of earlier ones, by their addresses.
     pub passwords: BTreeMap<String, String>,
+    /// The cluster's history at each target, by the target's password, which stays when its address changes.
+    pub histories: BTreeMap<String, History>,
+    /// Whether the cluster was restored for a trial. It then has no effect on anything outside.
+    pub is_drill: bool,
+    /// The target from which the cluster is about to be restored. The restored records may have another address for it.
+    pub source: Option<Target>,
 }
 
 /// A bucket or a folder.
@@ -105,6 +125,20 @@ impl Machine {
         state.hosts.get(&self.name).is_none_or(|host| host.id != self.id)
     }
 
+    /// Whether its agent knows all work on backups that this release has.
+    pub fn is_upgraded(&self, state: &State) -> bool {
+        state.hosts.get(&self.name).and_then(|host| host.files.as_ref()?.has_restic).is_some()
+    }
+
+    /// The machines that can work on backups now.
+    pub fn all_ready(state: &State) -> impl Iterator<Item = Self> {
+        state
+            .hosts
+            .keys()
+            .filter_map(|name| Self::named(state, name))
+            .filter(|host| host.is_ready(state))
+    }
+
     /// Whether it can work on backups now.
     pub fn is_ready(&self, state: &State) -> bool {
         let is_able = state
@@ -123,6 +157,8 @@ pub struct Place {
     pub owner: Machine,
     /// The host that stores it; `None` for the target.
     pub keeper: Option<Machine>,
+    /// How many repositories the owner has had there before. One that can't be repaired gets a successor.
+    pub generation: u32,
 }
 
 impl Place {
@@ -131,10 +167,41 @@ impl Place {
         self.keeper.as_ref().is_some_and(|keeper| keeper.is_gone(state))
     }
 
+    /// The name of its folder.
+    pub fn folder(&self) -> String {
+        match self.generation {
+            0 => self.owner.id.clone(),
+            generation => format!("{}-{generation}", self.owner.id),
+        }
+    }
+
     /// The name of its record.
     pub fn key(&self) -> String {
-        format!("{}/{}", self.owner.id, self.keeper.as_ref().map_or("target", |keeper| &keeper.id))
+        format!("{}/{}", self.folder(), self.keeper.as_ref().map_or("target", |keeper| &keeper.id))
     }
+
+    /// Its record.
+    pub fn record<'a>(&self, state: &'a State) -> Option<&'a RepositoryRecord> {
+        state.backups.repositories.get(&self.key())
+    }
+
+    /// Whether this cluster may add backups there, and delete some.
+    pub fn is_writable(&self, state: &State) -> bool {
+        let is_open = |record: &RepositoryRecord| !record.is_closed && record.damage.is_none();
+        !self.is_lost(state) && self.record(state).is_some_and(is_open)
+    }
+
+    /// Whether it has the last backup of a service that is deployed.
+    pub fn is_needed(&self, state: &State) -> bool {
+        let mut all = state.backups.services.iter();
+        all.any(|(name, record)| record.last.place == *self && deployed(state, name).is_some())
+    }
+}
+
+/// The service with the name `PROJECT/SERVICE`.
+pub fn deployed<'a>(state: &'a State, name: &str) -> Option<&'a crate::Service> {
+    let (project, service) = name.split_once('/')?;
+    state.projects.get(project)?.services.get(service)
 }
 
 /// A repository that was created. One that is missing later is an error, and is not created again.
@@ -143,67 +210,16 @@ impl Place {
 pub struct RepositoryRecord {
     /// Where it is.
     pub place: Place,
-    /// The id of its owner's key, with which restic need not try the others.
+    /// The id of its owner's key, with which restic need not try the others. If it is empty, a missing repository gets a successor.
     pub key: String,
-}
-
-/// One piece of a service's data.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Part {
-    /// The named volume with this name.
-    Volume(String),
-    /// A writable path of the host.
-    Path(String),
-    /// The anonymous volume at this path of the container.
-    Anonymous(String),
-    /// The output of the command.
-    Output,
-}
-
-impl Part {
-    /// Whether it is the other one, or a folder around it.
-    pub fn covers(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Path(outer), Self::Path(inner)) => Path::new(inner).starts_with(outer),
-            _ => self == other,
-        }
-    }
-}
-
-impl fmt::Display for Part {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Volume(name) | Self::Path(name) => f.write_str(name),
-            Self::Anonymous(target) => write!(f, "the volume at {target}"),
-            Self::Output => f.write_str("the output of its command"),
-        }
-    }
-}
-
-/// One backup of a service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Saved {
-    /// The id of restic's snapshot.
-    pub id: String,
-    /// When it was made.
-    pub time: u64,
-    /// Its repository.
-    pub place: Place,
-    /// What it has, each with its size in bytes.
-    pub parts: Vec<(Part, u64)>,
-    /// How many bytes were new. Only the last backup has this figure and the next.
-    pub added: u64,
-    /// For how long the service was paused, in milliseconds.
-    pub paused_millis: u64,
-}
-
-impl Saved {
-    /// The size of all parts.
-    pub fn bytes(&self) -> u64 {
-        self.parts.iter().fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
-    }
+    /// The short ids of the backups that it must have.
+    pub known: BTreeSet<String>,
+    /// What was found wrong with it. Only a check that has read all data clears this.
+    pub damage: Option<String>,
+    /// Whether it is only read, because it belongs to another history or could not be repaired.
+    pub is_closed: bool,
+    /// The highest rank that it had when this history began. Later backups there are those of another cluster.
+    pub inherited_until: Option<u64>,
 }
 
 /// The backups of a service. The record outlives its project, as they do.
@@ -214,6 +230,42 @@ pub struct ServiceRecord {
     pub places: BTreeSet<Place>,
     /// The newest.
     pub last: Saved,
+    /// The size of each part before the last backup. A [thin](Saved::is_thin) backup lowers none.
+    pub usual: Vec<(Part, u64)>,
+    /// The doubts that the user has called harmless.
+    pub accepted: BTreeSet<Doubt>,
+    /// When a backup has last passed a test.
+    pub tested: Option<u64>,
+    /// Why the last test has failed.
+    pub test_failure: Option<String>,
+}
+
+impl ServiceRecord {
+    /// The sizes with which the next backup of this service is compared. The repositories may have `listed` backups of its
+    /// data that this record lacks, the oldest first.
+    pub fn usual(&self, service: &str, listed: &[Saved]) -> Vec<(Part, u64)> {
+        let mut sizes: BTreeMap<_, _> = self.usual.iter().cloned().collect();
+        let later = listed.iter().filter(|saved| saved.rank() > self.last.rank());
+        let later = later.map(|saved| (saved, saved.service == service));
+        for (saved, is_own) in [(&self.last, true)].into_iter().chain(later) {
+            // Only a new name of a service takes the sizes of another one over.
+            let counts = |part: &Part| is_own || self.last.id.is_empty() && part.volume().is_some();
+            for (part, bytes) in saved.parts.iter().filter(|(part, _)| counts(part)) {
+                let usual = sizes.entry(part.clone()).or_default();
+                *usual = if saved.is_thin() { *bytes.max(usual) } else { *bytes };
+            }
+        }
+        sizes.into_iter().collect()
+    }
+
+    /// Notes a new backup, and the sizes with which it was compared.
+    pub fn add(&mut self, saved: &Saved, usual: &[(Part, u64)]) {
+        self.usual = usual.to_vec();
+        // The user has accepted one loss of size, and not the next.
+        self.accepted.remove(&Doubt::Shrunk);
+        self.places.insert(saved.place.clone());
+        self.last = saved.clone();
+    }
 }
 
 /// What has become of a job so far.
@@ -251,7 +303,7 @@ pub struct Records {
 
 impl Records {
     /// Takes a record if it is one of these. Returns false if it can't be read.
-    pub(crate) fn apply(&mut self, key: &str, raw: Option<&Raw>) -> bool {
+    pub fn apply(&mut self, key: &str, raw: Option<&Raw>) -> bool {
         if let Some(name) = key.strip_prefix(SERVICE) {
             put(&mut self.services, name, raw)
         } else if let Some(name) = key.strip_prefix(REPOSITORY) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::commands::ServiceBackup;
-use super::jobs::{Task, jobs};
-use super::records::Part;
+use super::jobs::{Job, Task, jobs};
+use super::saved::{Part, Saved};
 use crate::problem::Problem;
 use crate::state::State;
 
@@ -29,7 +29,10 @@ pub fn services(state: &State) -> Vec<ServiceBackup> {
                 .attempts
                 .get(&format!("service/{name}"))
                 .and_then(|all| all.failure.clone());
-            all.push(ServiceBackup { name, every, last, failure });
+            let stored = state.backups.services.get(&name);
+            let tested = stored.and_then(|record| record.tested);
+            let test_failure = stored.and_then(|record| record.test_failure.clone());
+            all.push(ServiceBackup { name, every, last, failure, tested, test_failure });
         }
     }
     all
@@ -50,19 +53,67 @@ pub fn last_of_volume(state: &State, volume: &str, users: &BTreeSet<String>) -> 
     all.max()
 }
 
-/// The jobs that have failed or are late, each with its name.
+/// The jobs that have failed, are late or have a doubtful result, each with its name.
 pub fn problems(state: &State, now: u64) -> Vec<(String, Problem)> {
-    let all = jobs(state).into_iter().filter(|(_, job)| !matches!(job.task, Task::Tidy(..)));
-    let problems = all.filter_map(|(name, job)| {
-        let attempts = state.backups.attempts.get(&name)?;
+    let all = jobs(state).into_iter();
+    all.filter_map(|(name, job)| problem(state, &name, &job, now).map(|found| (name, found)))
+        .collect()
+}
+
+fn problem(state: &State, name: &str, job: &Job, now: u64) -> Option<Problem> {
+    let failed = |failure| Problem::Backup { job: job.task.to_string(), failure };
+    let damage = match &job.task {
+        Task::Tidy(..) => return None,
+        // A test by hand counts too, so the service's record has the outcome.
+        Task::Test(service) => {
+            return Some(failed(Some(state.backups.services.get(service)?.test_failure.clone()?)));
+        }
+        Task::Check(Some(place)) => place.record(state)?.damage.clone(),
+        Task::Check(None) => state.backups.settings.history().damage,
+        Task::Service(..) | Task::Cluster | Task::Prune(_) => None,
+    };
+    if let Some(damage) = damage {
+        return Some(failed(Some(format!("{damage}. Run \"portolan backup repair\""))));
+    }
+    if let Some(attempts) = state.backups.attempts.get(name) {
         // The failure of a service on its former host says nothing of the present one.
         let has_moved = matches!(job.task, Task::Service(..)) && attempts.basis != job.basis;
-        let is_wrong = attempts.failure.is_some() && !has_moved || job.is_late(attempts, now);
-        is_wrong.then(|| {
-            (name, Problem::Backup { job: job.task.to_string(), failure: attempts.failure.clone() })
-        })
-    });
-    problems.collect()
+        if attempts.failure.is_some() && !has_moved || job.is_late(attempts, now) {
+            return Some(failed(attempts.failure.clone()));
+        }
+    }
+    let service = name.strip_prefix("service/")?;
+    let last = &state.backups.services.get(service)?.last;
+    let warning = if last.place.is_lost(state) {
+        "has left the fleet with the host that kept it; a new one begins within a minute".to_owned()
+    } else {
+        doubts(service, last)?
+    };
+    Some(Problem::BackupWarning { job: job.task.to_string(), warning })
+}
+
+/// What follows "the backup of SERVICE" if that is doubtful.
+pub fn doubts(service: &str, last: &Saved) -> Option<String> {
+    let why = last.warning()?;
+    Some(format!(
+        "may lack data: {why}. If nothing is missing, run \"portolan backup now -accept {service}\""
+    ))
+}
+
+/// Sentences on how the last backup of a service was made.
+pub fn circumstances(service: &str, last: &Saved) -> Vec<String> {
+    let host = &last.place.owner.name;
+    let mut notes = Vec::new();
+    if last.lacked_room {
+        notes.push(format!(
+            "{host} has no room for a working copy of {service}, so its pause lasts until the changed files are at the target: {} ms.",
+            last.paused_millis
+        ));
+    }
+    if last.shares_disk {
+        notes.push(format!("The backups of {service} are on the same disk of {host} as its data, and would be lost with it."));
+    }
+    notes
 }
 
 /// Sentences on the last backups, and on the data that has none.
@@ -71,6 +122,9 @@ pub fn notes(state: &State) -> Vec<String> {
     let saved: Vec<_> =
         services.iter().filter_map(|own| Some((&own.name, own.last.as_ref()?))).collect();
     let mut notes = Vec::new();
+    if state.backups.settings.is_drill {
+        notes.push("This cluster is a drill: it makes no backup, orders no certificate and runs no x-cron.".to_owned());
+    }
     for (name, last) in saved.iter().take(NAMED_MAX) {
         let parts: Vec<_> =
             last.parts.iter().map(|(part, bytes)| format!("{part} ({})", size(*bytes))).collect();
@@ -79,6 +133,7 @@ pub fn notes(state: &State) -> Vec<String> {
             age(state.now, last.time),
             parts.join(", ")
         ));
+        notes.extend(circumstances(name, last));
     }
     if saved.len() > NAMED_MAX {
         notes.push("\"portolan backup ls\" lists all backups.".to_owned());

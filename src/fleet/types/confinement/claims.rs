@@ -61,6 +61,9 @@ impl<'a> Claims<'a> {
             let parts = (&definition.service, &definition.template);
             self.service(name, parts, &deployment.networks)?;
         }
+        for name in &deployment.orphans {
+            self.backup(name, None).map_err(|forbidden| forbidden.of(name))?;
+        }
         require(deployment.data_folder.is_none(), "volumes", Why::Malformed)?;
         // `down` deletes these, whether or not a service uses them.
         for (name, volume) in &deployment.volumes {
@@ -84,14 +87,19 @@ impl<'a> Claims<'a> {
             self.surroundings(name, template)?;
             self.container_name(name, service)?;
             self.ports(name, service, template)?;
-            // The rule says which backups are deleted, and fills the administrator's target.
-            let stored = self.stored().and_then(|project| project.services.get(name));
-            let is_kept = stored.is_some_and(|old| old.upkeep.backup == service.upkeep.backup);
-            let why = Why::Only("the rule that an administrator has deployed");
-            require(service.upkeep.backup.is_none() || is_kept, "x-backup", why)?;
+            self.backup(name, Some(service))?;
             service.routes.iter().try_for_each(|route| self.route(name, service, route))
         };
         check().map_err(|forbidden| forbidden.of(origin))
+    }
+
+    /// Checks that a service keeps its `x-backup` when it gets this definition, or is removed. The rule says which backups
+    /// are made and deleted, and fills the administrator's target.
+    pub fn backup(&self, name: &str, new: Option<&Service>) -> std::result::Result<(), Forbidden> {
+        let old =
+            self.stored().and_then(|project| project.services.get(name)?.upkeep.backup.as_ref());
+        let is_kept = old == new.and_then(|service| service.upkeep.backup.as_ref());
+        require(is_kept, "x-backup", Why::Only("the rule that an administrator has deployed"))
     }
 
     /// Checks that a container of this service, whoever has deployed it, gives no access beyond the project.

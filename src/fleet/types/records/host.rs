@@ -65,6 +65,9 @@ pub struct HostFiles {
     /// Roughly the sizes of its named volumes. They may be some hours old.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub volume_bytes: BTreeMap<String, u64>,
+    /// Whether it has the program restic; `None` if its agent is too old to number and test backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_restic: Option<bool>,
 }
 
 /// What an administrator has said of a host.

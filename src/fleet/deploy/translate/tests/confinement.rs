@@ -144,6 +144,7 @@ fn a_service_keeps_what_an_administrator_has_given_it() {
     for (old, new, key) in [
         ("127.0.0.1:", "", "ports"),
         ("/shop", "/login", "x-ingress"),
+        ("true", "false", "x-backup"),
         ("true", "{keep: {daily: 1}}", "x-backup"),
     ] {
         assert_eq!(claims.deployment(&deployment(&keys.replace(old, new))).unwrap_err().key, key);

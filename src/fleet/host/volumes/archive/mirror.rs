@@ -47,10 +47,10 @@ impl<'a> Pass<'a> {
         Self { known, stamps: Stamps::new(), synced, deadline, links: HashMap::new() }
     }
 
-    /// Makes `to` equal to `root`, and returns the bytes that this takes.
-    pub(crate) fn mirror(&mut self, root: &File, to: &Path) -> Result<u64> {
+    /// Makes `to` equal to `root`.
+    pub(crate) fn mirror(&mut self, root: &File, to: &Path) -> Result {
         let is_folder = root.metadata().map_err(at(b""))?.is_dir();
-        let (mut folders, mut bytes) = (Vec::new(), 0);
+        let mut folders = Vec::new();
         self.links.clear();
         walk(root, |found| {
             let is_top = found.path.is_empty() || !is_folder;
@@ -58,8 +58,6 @@ impl<'a> Pass<'a> {
             self.visit(found, &copy).map_err(at(found.path))?;
             if found.stat.is_dir() {
                 folders.push((copy, modified(found.stat)));
-            } else {
-                bytes += found.stat.len() / found.stat.nlink().max(1);
             }
             Ok(())
         })?;
@@ -69,7 +67,7 @@ impl<'a> Pass<'a> {
                 set_time(copy, *time).map_err(at(b""))?;
             }
         }
-        Ok(bytes)
+        Ok(())
     }
 
     fn visit(&mut self, found: &Found<'_>, copy: &Path) -> io::Result<()> {
@@ -221,7 +219,7 @@ fn copy_attributes(found: &Found<'_>, copy: &Path) -> io::Result<()> {
     set_time(copy, modified(stat))
 }
 
-fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
+pub(super) fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     let mut list = vec![0; XATTR_BYTES_MAX];
     let length = match rustix::fs::listxattr(path, &mut list[..]) {
         Err(Errno::NOTSUP) => 0,
@@ -234,7 +232,7 @@ fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
         .collect())
 }
 
-fn modified(stat: &Metadata) -> Timespec {
+pub(super) fn modified(stat: &Metadata) -> Timespec {
     Timespec { tv_sec: stat.mtime(), tv_nsec: stat.mtime_nsec() }
 }
 

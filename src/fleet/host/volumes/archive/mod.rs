@@ -15,6 +15,7 @@ mod mirror;
 mod owners;
 mod pack;
 mod read;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod unpack;
@@ -24,4 +25,5 @@ pub(super) use entry::{ArchiveError, is_portable};
 pub(super) use mirror::{Pass, Stamps, check_room};
 pub(super) use owners::{Owners, has_whole_range};
 pub(super) use pack::{ONLY_FILE, Reading, XATTR_BYTES_MAX, measure, pack, pack_for};
+pub(super) use survey::{Survey, mark_changed};
 pub(super) use unpack::{remove_acls, unpack, unpack_upload};

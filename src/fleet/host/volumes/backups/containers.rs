@@ -85,6 +85,26 @@ impl Container {
         !matches!(self.0.state, Some(State::CREATED | State::EXITED | State::DEAD))
     }
 
+    /// The paths in it at which it mounts this path of the host.
+    pub(super) fn targets_of(&self, path: &Path) -> Vec<String> {
+        let all = self.0.mounts.iter().flatten();
+        let own = all.filter(|mount| {
+            mount.source.as_ref().is_some_and(|source| real(Path::new(source)) == path)
+        });
+        own.filter_map(|mount| mount.destination.clone()).collect()
+    }
+
+    /// The path of the host that it mounts at this path.
+    pub(super) fn source_of(&self, target: &str) -> Option<PathBuf> {
+        let found = self
+            .0
+            .mounts
+            .iter()
+            .flatten()
+            .find(|mount| mount.destination.as_deref() == Some(target));
+        found?.source.as_ref().map(PathBuf::from)
+    }
+
     /// The names of its anonymous volumes, by their paths in it.
     pub(super) fn anonymous_volumes(&self) -> BTreeMap<String, String> {
         let volumes = self

@@ -16,6 +16,10 @@ use base::time;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
+use super::worker::FOLDER;
+
+/// The beginning of the name of each file that lists paused containers.
+pub(super) const LIST: &str = "frozen";
 const ROOT: &str = "/sys/fs/cgroup";
 /// The arguments are the seconds, and then the files of the freezers.
 const GUARD: &str = r#"
@@ -89,17 +93,39 @@ impl Frozen {
 
 impl Drop for Frozen {
     fn drop(&mut self) {
-        thaw_listed(&self.list);
+        self.freezers.iter().for_each(|freezer| thaw(freezer));
+        drop(fs::remove_file(&self.list));
     }
 }
 
-/// Thaws the containers in a list, if there is one.
-pub(super) fn thaw_listed(list: &Path) {
-    let Ok(text) = fs::read(list) else { return };
-    for file in serde_json::from_slice::<Vec<PathBuf>>(&text).unwrap_or_default() {
-        drop(fs::write(&file, if is_version_1(&file) { "THAWED" } else { "0" })); // it may have ended
+/// The lists of paused containers, each with their freezers. `files` is the folder with the files of projects.
+fn lists(files: &Path) -> impl Iterator<Item = (PathBuf, Vec<PathBuf>)> {
+    let all = fs::read_dir(files.with_file_name(FOLDER)).into_iter().flatten().flatten();
+    all.filter(|entry| entry.file_name().to_string_lossy().starts_with(LIST)).map(|entry| {
+        let text = fs::read(entry.path()).unwrap_or_default();
+        (entry.path(), serde_json::from_slice(&text).unwrap_or_default())
+    })
+}
+
+/// Ends the pauses that a crash has left.
+pub(super) fn thaw_all(files: &Path) {
+    for (list, freezers) in lists(files) {
+        for freezer in freezers {
+            thaw(&freezer);
+        }
+        drop(fs::remove_file(list));
     }
-    drop(fs::remove_file(list));
+}
+
+/// Lets a container go on, so that it can get the signal to stop. Its backup then fails.
+pub(crate) fn end_pause(files: &Path, container: &str) {
+    let all = lists(files).flat_map(|(_, freezers)| freezers);
+    all.filter(|freezer| freezer.to_string_lossy().contains(container))
+        .for_each(|freezer| thaw(&freezer));
+}
+
+fn thaw(freezer: &Path) {
+    drop(fs::write(freezer, if is_version_1(freezer) { "THAWED" } else { "0" })); // it may have ended
 }
 
 fn is_version_1(freezer: &Path) -> bool {

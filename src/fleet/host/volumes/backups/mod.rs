@@ -1,15 +1,29 @@
 //! A host's part of backups. [`fleet_types::backups`] explains them, and [`engines::backups`] has the requests.
 //!
-//! `save` brings a working copy of a service's data to one moment, and restic reads that copy while the service runs again.
-//! `freeze` pauses the containers for that moment. `restore` puts data back, and `repository` keeps the backups of another
-//! host. Start reading at `worker`.
+//! `save` makes backups. It finds their `sources`, and brings a `working_copy` of each to one `moment`, for which `freeze` pauses
+//! the containers. restic reads that copy while the service runs again. If there is no `room` for one, restic reads the data
+//! itself (`direct`). A `command` needs neither.
+//!
+//! `restore` puts data back, and `trial` starts a service on a backup. `repository` keeps the backups of another host, and `gate`
+//! keeps containers from starting on a removed one. Start reading at `worker`.
 
+mod command;
 mod containers;
+mod direct;
 mod freeze;
+mod gate;
+mod moment;
 mod repository;
 mod restore;
+mod restore_paths;
+mod room;
 mod save;
+mod sources;
+mod trial;
 mod worker;
+mod working_copy;
 
+pub(crate) use freeze::end_pause;
+pub use gate::Gate;
 pub(crate) use restore::Seeds;
 pub use worker::Backups;

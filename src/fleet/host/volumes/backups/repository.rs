@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use base::atomic_file::{AtomicFile, Synced};
 use bytes::Bytes;
 use engines::files::is_hash;
-use engines::volumes::{Result, VolumeError, on_thread};
+use engines::volumes::{BUFFER_BYTES, Incoming, Outgoing, Result, VolumeError, on_thread, send};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use h2::RecvStream;
@@ -20,8 +20,9 @@ use hyper::{Method, Request, Response};
 use serde_json::{Value, json};
 use tokio::io::DuplexStream;
 
-use super::super::archive::check_room;
-use crate::files::present;
+use super::super::archive::{Reading, check_room, pack, unpack};
+use super::super::paths;
+use crate::files::{present, remove_all};
 
 const KINDS: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 const LIST_TYPE: &str = "application/vnd.x.restic.rest.v2";
@@ -50,6 +51,40 @@ pub(super) async fn serve(root: &Path, stream: DuplexStream) -> Result {
             Some(_) = answers.next() => {}
         }
     }
+}
+
+/// Sends a repository as an archive. It must not change meanwhile.
+pub(super) async fn export(root: PathBuf, stream: DuplexStream) -> Result {
+    let mut output = Outgoing::new(stream);
+    on_thread(move || {
+        let buffered = io::BufWriter::with_capacity(BUFFER_BYTES, &mut output);
+        let packed = paths::open(&root)
+            .map_err(broken)
+            .and_then(|root| Ok(pack(&root, buffered, Reading::Hashed)?));
+        Ok(output.finish(&packed)?)
+    })
+    .await
+}
+
+/// Receives such an archive. No record names `root` yet, so only an earlier attempt can have left something there.
+pub(super) async fn import(root: PathBuf, stream: DuplexStream) -> Result {
+    let (input, mut output) = tokio::io::split(stream);
+    let mut input = Incoming::new(input);
+    let result = on_thread(move || {
+        remove_all(&root)?;
+        paths::receive(&root, true, |folder| {
+            unpack(io::BufReader::with_capacity(BUFFER_BYTES, &mut input), folder, false)?;
+            io::copy(&mut input, &mut io::sink())?;
+            check_room(folder, 0)?;
+            input
+                .packed
+                .take()
+                .filter(|packed| packed.changed == 0)
+                .ok_or_else(|| broken("the repository has changed meanwhile"))
+        })?;
+        Ok(paths::confirm(&root)?)
+    });
+    Ok(send(&mut output, &result.await).await?)
 }
 
 fn broken(error: impl std::fmt::Display) -> VolumeError {

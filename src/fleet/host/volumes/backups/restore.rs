@@ -3,26 +3,30 @@
 //! All parts are first brought beside their places, while the service may run. Then each changes places with the present data.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base::time;
-use engines::backups::{Event, ServiceData, folder_of};
+use engines::backups::{
+    Event, RANGE_FILE, Result, ServiceData, content, failure, folder_of, name_in_snapshot,
+};
 use engines::files::hash;
-use engines::volumes::{Installation, Packed, Result, UserRange, VolumeError, on_thread};
-use fleet_types::backups::Part;
+use engines::volumes::{Installation, UserRange, on_thread};
+use fleet_types::backups::{Part, RestoreStep, Saved, size};
 use fleet_types::volumes::old_name;
-use rustix::fs::{CWD, RenameFlags};
 
-use super::super::archive::{Owners, Reading, pack_for, unpack};
-use super::super::paths;
+use super::super::archive::Owners;
 use super::super::shelf::INCOMING;
 use super::containers::Container;
-use super::save::RANGE_FILE;
-use super::worker::Working;
-use crate::files::{beside, present, remove_all};
+use super::restore_paths::{
+    below, bring_path, bring_volume, create_parents, install_around, waiting,
+};
+use super::room;
+use super::worker::{Server, Working};
+use crate::files::{present, remove_all};
+
+/// The folder for a backup of which some is missing.
+const PARTIAL: &str = "partial";
 
 /// The restored anonymous volumes of a service that has no container on this host yet. Its first one takes them.
 pub(crate) struct Seeds(PathBuf);
@@ -60,17 +64,90 @@ struct Arrived {
 }
 
 impl Working<'_> {
-    pub(super) async fn restore(&mut self, data: &ServiceData, id: &str) -> Result<Vec<String>> {
-        let (fetched, mut arrived) =
-            (self.folder_for(data).await?.join("fetched"), Arrived::default());
-        delete(fetched.clone()).await?;
+    /// Deletes the working copies unless there is ample room for so many bytes, and fails if there is none then.
+    pub(super) async fn make_room(&self, bytes: u64) -> Result {
+        let copies = self.copies.clone();
+        if room::is_short(&copies, bytes.saturating_mul(2)) {
+            on_thread(move || Ok(room::drop_all(&copies)?)).await?;
+        }
+        let free = self.shelf.free().await?;
+        if free < bytes {
+            return Err(failure(format!(
+                "the backup has {}, and the host has only {} free",
+                size(bytes),
+                size(free)
+            )));
+        }
+        Ok(())
+    }
+
+    /// Fetches a backup, unless the services need the room meanwhile.
+    pub(super) async fn fetch_guarded(
+        &self,
+        saved: &Saved,
+        inside: Option<&str>,
+        folder: &Path,
+    ) -> Result {
+        tokio::select! {
+            result = self.restic.fetch(saved, inside, folder) => result,
+            () = room::shortage(&self.copies) => Err(failure("the disk has become too full")),
+        }
+    }
+
+    /// Where the data of a step is when all of it has arrived. It is not synced, so it counts only until the next boot.
+    fn complete(&self, data: &ServiceData, step: &RestoreStep) -> Result<PathBuf> {
+        let name = hash(&serde_json::to_vec(&(step, super::super::paths::boot_id()?))?);
+        Ok(self.folder_for(data)?.join(room::FETCHED).join(name))
+    }
+
+    pub(super) async fn fetch(
+        &self,
+        server: &mut Server<'_>,
+        data: &ServiceData,
+        step: &RestoreStep,
+    ) -> Result<PathBuf> {
+        let complete = self.complete(data, step)?;
+        let partial = complete.with_file_name(PARTIAL);
+        delete(partial.clone()).await?;
+        if !complete.exists() {
+            let RestoreStep { saved, inside, .. } = step;
+            // The size of a single path is unknown, and restic may fill some holes.
+            let fetched = match self.make_room(saved.bytes()).await {
+                Ok(()) if !saved.has_holes => {
+                    server.attend(self.restic.fetch(saved, inside.as_deref(), &partial)).await
+                }
+                Err(full) if inside.is_none() => Err(full),
+                _ => server.attend(self.fetch_guarded(saved, inside.as_deref(), &partial)).await,
+            };
+            let renamed = fetched.and_then(|()| Ok(fs::rename(&partial, &complete)?));
+            delete(partial).await.and(renamed)?;
+        }
+        Ok(complete)
+    }
+
+    pub(super) async fn restore(
+        &self,
+        server: &mut Server<'_>,
+        data: &ServiceData,
+        step: &RestoreStep,
+    ) -> Result<Vec<String>> {
+        let complete = self.fetch(server, data, step).await?;
+        // From here on, parts are moved out of it.
+        let fetched = complete.with_file_name(PARTIAL);
+        fs::rename(complete, &fetched)?;
+        let mut arrived = Arrived::default();
         let result = async {
-            self.server.attend(self.restic.restore(id, &fetched)).await?;
             if data.parts.contains(&Part::Output) {
-                return self.hand_over(data, content(&fetched, &folder_of(&Part::Output))?).await;
+                return self.hand_over(data, content(&fetched, folder_of(&Part::Output))?).await;
             }
-            self.bring(data, &fetched, &mut arrived).await?;
-            self.install(data, &arrived).await
+            let earlier = if step.inside.is_some() {
+                self.install_inside(server, data, step, &fetched).await?
+            } else {
+                self.bring(data, &fetched, &mut arrived).await?;
+                self.install(server, data, step, &arrived).await?
+            };
+            server.report(Event::Resume).await?;
+            Ok(earlier.iter().map(|name| format!("the earlier data stays as {name}")).collect())
         };
         let result = Box::pin(result).await;
         // What can't be deleted now goes with the next attempt.
@@ -85,8 +162,7 @@ impl Working<'_> {
 
     /// Only the user knows how to load the output of a command.
     async fn hand_over(&self, data: &ServiceData, output: PathBuf) -> Result<Vec<String>> {
-        let file =
-            self.frozen_list.with_file_name(format!("{}-{}.output", data.project, data.service));
+        let file = self.folder.join(format!("{}-{}.output", data.project, data.service));
         tokio::fs::copy(output, &file).await?;
         Ok(vec![format!(
             "the output of the command is in {}. Load it into the service, and delete it",
@@ -94,21 +170,30 @@ impl Working<'_> {
         )])
     }
 
-    async fn bring(&self, data: &ServiceData, fetched: &Path, arrived: &mut Arrived) -> Result {
-        let from: UserRange = serde_json::from_slice(&fs::read(content(fetched, RANGE_FILE)?)?)
-            .map_err(io::Error::from)?;
+    /// How the owners of a fetched backup change on this host, if they do.
+    pub(super) async fn owners(
+        &self,
+        data: &ServiceData,
+        fetched: &Path,
+    ) -> Result<Option<Owners>> {
+        let from: UserRange = serde_json::from_slice(&fs::read(content(fetched, RANGE_FILE)?)?)?;
         let to = if data.has_host_ids { from } else { self.shelf.user_range().await? };
-        let (owners, now) = (Owners::new(from, to)?, time::wall_seconds());
+        Ok(Some(Owners::new(from, to)?).filter(|_| from != to))
+    }
+
+    async fn bring(&self, data: &ServiceData, fetched: &Path, arrived: &mut Arrived) -> Result {
+        let owners = self.owners(data, fetched).await?;
+        let now = time::wall_seconds();
         let anonymous = Container::of(&self.shelf.engine, &data.name())
             .await?
             .map(|own| own.anonymous_volumes());
         for part in &data.parts {
-            let source = content(fetched, &folder_of(part))?;
+            let source = content(fetched, folder_of(part))?;
             let volume = match (part, &anonymous) {
                 (Part::Volume(name), _) => name.clone(),
                 (Part::Anonymous(target), Some(present)) => {
                     let gone = || {
-                        VolumeError(format!(
+                        failure(format!(
                             "the service no longer has an anonymous volume at {target}"
                         ))
                     };
@@ -135,9 +220,7 @@ impl Working<'_> {
                 .create(&incoming, [(INCOMING.to_owned(), volume.clone())].into())
                 .await?
                 .path;
-            let inode =
-                on_thread(move || bring_volume(&source, &folder, (from != to).then_some(owners)))
-                    .await?;
+            let inode = on_thread(move || bring_volume(&source, &folder, owners)).await?;
             let (labels, old) =
                 (data.labels.get(&volume).cloned().unwrap_or_default(), old_name(&volume, now));
             arrived.volumes.push(Installation { volume, incoming, inode, labels, old });
@@ -145,28 +228,68 @@ impl Working<'_> {
         Ok(())
     }
 
-    async fn install(&mut self, data: &ServiceData, arrived: &Arrived) -> Result<Vec<String>> {
-        let (engine, mut places) = (&self.shelf.engine, arrived.paths.clone());
+    async fn stop_users(
+        &self,
+        server: &mut Server<'_>,
+        data: &ServiceData,
+        places: &[PathBuf],
+    ) -> Result {
+        let engine = &self.shelf.engine;
+        let mut services = Container::services(&Container::using(engine, places, true).await?);
+        services.insert(data.name());
+        server.report(Event::Stop(services)).await?;
+        match Container::using(engine, places, true).await?.iter().find(|user| user.is_alive()) {
+            Some(user) => {
+                Err(failure(format!("the container {} uses the data; stop it", user.name())))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces one file or folder in a part. Returns the name of the earlier one.
+    async fn install_inside(
+        &self,
+        server: &mut Server<'_>,
+        data: &ServiceData,
+        step: &RestoreStep,
+        fetched: &Path,
+    ) -> Result<Vec<String>> {
+        let container = Container::of(&self.shelf.engine, &data.name()).await?;
+        let mut sources = self.sources(data, container.as_ref(), fetched).await?;
+        let found = data.parts.first().and_then(|part| sources.remove_entry(part));
+        let (part, folder) =
+            found.ok_or_else(|| failure("the service no longer has that volume"))?;
+        let source = content(fetched, name_in_snapshot(&part, step.inside.as_deref()))?;
+        let owners = self.owners(data, fetched).await?;
+        self.stop_users(server, data, std::slice::from_ref(&folder)).await?;
+        let path = below(&folder, Path::new(step.inside.as_deref().unwrap_or_default()))?;
+        create_parents(&source, &path, owners.is_some())?;
+        let spared = step.spared.clone();
+        let earlier =
+            on_thread(move || install_around(&bring_path(&source, &path, owners)?, &spared));
+        Ok(Vec::from_iter(earlier.await?))
+    }
+
+    /// Returns the names of the earlier data.
+    async fn install(
+        &self,
+        server: &mut Server<'_>,
+        data: &ServiceData,
+        step: &RestoreStep,
+        arrived: &Arrived,
+    ) -> Result<Vec<String>> {
+        let mut places = arrived.paths.clone();
         for installation in &arrived.volumes {
             places.extend(self.shelf.find(&installation.volume).await?.map(|volume| volume.path));
         }
-        let mut services = Container::services(&Container::using(engine, &places, true).await?);
-        services.insert(data.name());
-        self.server.report(Event::Stop(services)).await?;
-        if let Some(user) =
-            Container::using(engine, &places, true).await?.iter().find(|user| user.is_alive())
-        {
-            return Err(VolumeError(format!(
-                "the container {} uses the data; stop it",
-                user.name()
-            )));
-        }
-        if data.parts.len() > 1 {
-            self.server.report(Event::Replacing).await?;
+        self.stop_users(server, data, &places).await?;
+        if data.parts.len() > 1 || !step.spared.is_empty() {
+            server.report(Event::Replacing).await?;
         }
         let mut earlier = Vec::new();
         for path in arrived.paths.clone() {
-            earlier.extend(on_thread(move || install_path(&path)).await?);
+            let spared = step.spared.clone();
+            earlier.extend(on_thread(move || install_around(&path, &spared)).await?);
         }
         if !arrived.seeds.is_empty() {
             Seeds::of(self.files, &data.project, &data.service).write(&arrived.seeds)?;
@@ -180,89 +303,10 @@ impl Working<'_> {
                     .map(|_| format!("the volume {}", installation.old)),
             );
         }
-        self.server.report(Event::Resume).await?;
-        Ok(earlier.iter().map(|name| format!("the earlier data stays as {name}")).collect())
+        Ok(earlier)
     }
 }
 
-async fn delete(path: PathBuf) -> Result {
-    on_thread(move || Ok(remove_all(&path)?)).await
-}
-
-/// A name in a backup. Another host may have written that, so no link on the way to it counts.
-fn content(fetched: &Path, name: &str) -> Result<PathBuf> {
-    let path = fetched.join(name);
-    let is_plain =
-        path.canonicalize().is_ok_and(|real| real == path) && (path.is_dir() || path.is_file());
-    if is_plain { Ok(path) } else { Err(VolumeError(format!("the backup lacks {name}"))) }
-}
-
-/// Copies a file or a folder into an empty folder.
-fn copy(source: &Path, to: &File, owners: Owners) -> Result<Packed> {
-    let ((reader, writer), source) = (io::pipe()?, paths::open(source)?);
-    std::thread::scope(|scope| {
-        let packing =
-            scope.spawn(|| pack_for(owners, &source, BufWriter::new(writer), Reading::Plain));
-        unpack(BufReader::new(reader), to, true)?;
-        Ok(packing.join().map_err(|_panic| VolumeError("a thread has failed".to_owned()))??)
-    })
-}
-
-/// Fills the empty folder of a volume, and returns its inode.
-fn bring_volume(source: &Path, folder: &Path, owners: Option<Owners>) -> Result<u64> {
-    if owners.is_some() || fs::rename(source, folder).is_err() {
-        copy(source, &File::open(folder)?, owners.unwrap_or_default())?;
-    }
-    rustix::fs::syncfs(File::open(folder)?).map_err(io::Error::from)?;
-    Ok(fs::metadata(folder)?.ino())
-}
-
-fn waiting(path: &Path) -> PathBuf {
-    beside(path, "restored")
-}
-
-/// Returns the path without links.
-fn bring_path(source: &Path, path: &Path, owners: Owners) -> Result<PathBuf> {
-    let facts = paths::look(path, UserRange::default())?;
-    if is_disk(&facts.real) && !facts.kind.is_free() {
-        return Err(VolumeError(format!(
-            "{} is the top of a disk, so it can't be replaced; move its content away",
-            path.display()
-        )));
-    }
-    let waiting = waiting(&facts.real);
-    remove_all(&waiting)?;
-    paths::receive(&waiting, source.is_dir(), |root| copy(source, root, owners))?;
-    paths::confirm(&waiting)?;
-    Ok(facts.real)
-}
-
-fn is_disk(path: &Path) -> bool {
-    let device =
-        |path: &Path| fs::metadata(path).ok().filter(fs::Metadata::is_dir).map(|found| found.dev());
-    device(path).is_some_and(|own| Some(own) != path.parent().and_then(device))
-}
-
-/// Returns the name of the earlier data, if there was any. That never has the name which a later attempt deletes.
-fn install_path(path: &Path) -> Result<Option<String>> {
-    let (new, mut earlier) = (waiting(path), None);
-    if is_disk(path) {
-        paths::receive(path, true, |root| copy(&new, root, Owners::default()))?;
-    } else if path.exists() && fs::remove_dir(path).is_err() {
-        let old = earlier.insert(old_name(&path.to_string_lossy(), time::wall_seconds()));
-        paths::rename_to_new(&new, Path::new(old))?;
-        let exchanged =
-            rustix::fs::renameat_with(CWD, old.as_str(), CWD, path, RenameFlags::EXCHANGE);
-        exchanged.map_err(|error| {
-            VolumeError(format!(
-                "{} can't be replaced: {error}. The backup is in {old}",
-                path.display()
-            ))
-        })?;
-    } else {
-        paths::rename_to_new(&new, path)?;
-    }
-    paths::confirm(path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()?;
-    Ok(earlier)
+pub(super) async fn delete(path: PathBuf) -> Result {
+    Ok(on_thread(move || Ok(remove_all(&path)?)).await?)
 }

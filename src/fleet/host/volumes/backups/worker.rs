@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `backups/host/` in the agent's data folder | the cache of restic |
 //! | `backups/kept/ID/` | the repository of another host |
-//! | `backups/frozen` | the containers that are paused |
+//! | `backups/frozen-N` | the containers that are paused |
+//! | `backups/copies` | a link to `portolan-backups` |
 //! | `portolan-backups/PROJECT/SERVICE/` in the Engine's folder | the working copy, and what a restore has fetched |
+//! | `portolan-backup-test/` there | what a test has fetched |
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
@@ -13,9 +15,13 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::lifecycle::Tasks;
 use bollard::query_parameters::{RemoveContainerOptions, StopContainerOptions};
-use engines::backups::{Event, Repository, Request, Restic, ServiceData, Work};
-use engines::volumes::{Result, VolumeError, on_thread, receive, send};
+use engines::backups::{
+    Event, Order, Probe, Repository, Request, Restic, Result, ServiceData, Work, failure,
+};
+use engines::volumes::{on_thread, receive, send};
+use fleet_types::backups::{RestoreStep, Saved};
 use fleet_types::labels;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -24,11 +30,14 @@ use tokio::net::UnixListener;
 
 use super::super::shelf::Shelf;
 use super::containers::Container;
-use super::freeze::thaw_listed;
-use super::repository;
+use super::freeze::thaw_all;
+use super::gate::Gate;
+use super::restore::delete;
+use super::room::Guard;
+use super::{repository, room};
 use crate::files::{present, remove_all};
 
-const FOLDER: &str = "backups";
+pub(super) const FOLDER: &str = "backups";
 const RESTIC_FOLDER: &str = "host";
 
 /// A host's part of backups.
@@ -38,32 +47,44 @@ pub struct Backups {
     folder: PathBuf,
     /// Where the restic of the present work connects.
     listener: Mutex<Option<Arc<UnixListener>>>,
+    guard: Arc<Guard>,
 }
 
 /// One work, and what it needs.
 pub(super) struct Working<'a> {
     pub shelf: Shelf,
     pub restic: Restic,
-    pub server: Server<'a>,
     pub files: &'a Path,
-    pub frozen_list: PathBuf,
+    /// `backups` in the agent's data folder.
+    pub folder: &'a Path,
+    /// The folder with all working copies. It is on the disk of the volumes, so that files can be cloned and moved.
+    pub copies: PathBuf,
 }
 
 /// The stream to the server that has asked for a work.
-pub(super) struct Server<'a>(&'a mut DuplexStream);
+pub(super) struct Server<'a> {
+    stream: &'a mut DuplexStream,
+    /// Whether other hosts take part in the work.
+    has_others: bool,
+}
 
 impl Server<'_> {
     /// Reports an event, and waits until the server has done its part.
     pub(super) async fn report(&mut self, event: Event) -> Result {
-        send(self.0, &Result::Ok(event)).await?;
-        Ok(receive::<bool>(self.0).await.map(drop)?)
+        send(self.stream, &Result::Ok(event)).await?;
+        Ok(receive::<bool>(self.stream).await.map(drop)?)
+    }
+
+    /// Waits until the other hosts have come as far.
+    pub(super) async fn meet(&mut self) -> Result {
+        if self.has_others { self.report(Event::Meet).await } else { Ok(()) }
     }
 
     /// Gives a step up when the server is gone.
     pub(super) async fn attend<T>(&mut self, step: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             result = Box::pin(step) => result,
-            _ = self.0.read_u8() => Err(VolumeError("the server is gone".to_owned())),
+            _ = self.stream.read_u8() => Err(failure("the server is gone")),
         }
     }
 }
@@ -75,63 +96,68 @@ impl Backups {
     }
 
     /// `files` is the folder with the files of projects. This ends a pause that a crash has left.
-    pub(crate) fn new(files: &Path) -> Self {
+    pub(crate) fn new(files: &Path, tasks: &Tasks) -> Self {
         let folder = files.with_file_name(FOLDER);
-        thaw_listed(&folder.join("frozen"));
-        Self { files: files.to_owned(), folder, listener: Mutex::default() }
+        thaw_all(files);
+        let guard = Guard::new(folder.join("copies"));
+        tasks.spawn_until_shutdown(Arc::clone(&guard).run());
+        Self { files: files.to_owned(), folder, listener: Mutex::default(), guard }
     }
 
     pub(crate) async fn serve(&self, request: Request, mut stream: DuplexStream) -> Result {
+        let kept = |name: &str| {
+            Result::Ok(std::path::absolute(self.folder.join("kept").join(plain_name(name)?))?)
+        };
         match request {
-            Request::Keep(id) => {
-                repository::serve(&self.folder.join("kept").join(plain_name(&id)?), stream).await
-            }
+            Request::Keep(name) => repository::serve(&kept(&name)?, stream).await?,
+            Request::Export(name) => repository::export(kept(&name)?, stream).await?,
+            Request::Import(name) => repository::import(kept(&name)?, stream).await?,
+            Request::Probe(file) => send(&mut stream, &Box::pin(probe(file)).await).await?,
             Request::Accept => {
                 let Some(listener) = self.listener.lock().clone() else { return Ok(()) };
-                let (mut socket, _) =
-                    Server(&mut stream).attend(async { Ok(listener.accept().await?) }).await?;
+                let mut server = Server { stream: &mut stream, has_others: false };
+                let (mut socket, _) = server.attend(async { Ok(listener.accept().await?) }).await?;
                 send(&mut stream, &true).await?;
-                Ok(tokio::io::copy_bidirectional(&mut socket, &mut stream).await.map(drop)?)
+                tokio::io::copy_bidirectional(&mut socket, &mut stream).await?;
             }
             Request::Work(repository, work) => {
-                let result = Box::pin(self.work(*repository, *work, Server(&mut stream))).await;
-                Ok(send(&mut stream, &result.map(Event::Done)).await?)
+                let mut server = Server {
+                    stream: &mut stream,
+                    has_others: matches!(*work, Work::SaveAll(_, true)),
+                };
+                let result =
+                    Box::pin(self.work(*repository, *work, &mut server)).await.map(Event::Done);
+                send(&mut stream, &result.as_ref().map_err(|error| &error.text)).await?;
+                if let Err(error) = result {
+                    send(&mut stream, &error.fault).await?;
+                }
             }
         }
+        Ok(())
     }
 
     async fn work(
         &self,
         repository: Repository,
         work: Work,
-        mut server: Server<'_>,
+        server: &mut Server<'_>,
     ) -> Result<Value> {
-        let restic =
+        let mut restic =
             server.attend(Restic::open(repository, &self.folder.join(RESTIC_FOLDER))).await?;
+        restic.skips_cache = matches!(work, Work::Test(_));
+        // A check or a pruning may take hours, and needs no working copy.
+        let uses_copies = !matches!(work, Work::Check(_) | Work::Prune);
+        let _working = if uses_copies { Some(self.guard.working.lock().await) } else { None };
         *self.listener.lock() = Some(Arc::new(restic.listen()?));
         server.report(Event::Begun).await?;
-        let (shelf, files, frozen_list) =
-            (Shelf::connect()?, &self.files, self.folder.join("frozen"));
-        let mut working = Working { shelf, restic, server, files, frozen_list };
-        let Working { restic, server, shelf, .. } = &mut working;
-        match work {
-            Work::Save(data, rule) => {
-                return Ok(json!(Box::pin(working.save(&data, &rule)).await?));
-            }
-            Work::Restore(data, id) => {
-                return Ok(json!(Box::pin(working.restore(&data, &id)).await?));
-            }
-            Work::Forget(service, rule) => {
-                server.attend(restic.forget(&service, &rule.keep)).await?;
-            }
-            Work::Prune => server.attend(restic.prune()).await?,
-            Work::Check(reads_all) => server.attend(restic.check(reads_all)).await?,
-            Work::Tidy(kept) => {
-                let root = copies_root(shelf).await?;
-                on_thread(move || tidy(&root, &kept)).await?;
-            }
-        }
-        Ok(Value::Null)
+        let shelf = Shelf::connect()?;
+        let copies = copies_root(&shelf).await?;
+        create_private(&copies)?;
+        self.guard.watch(&copies)?;
+        Gate::of(&self.files).arm()?;
+        let working = Working { shelf, restic, files: &self.files, folder: &self.folder, copies };
+        working.end_test().await?;
+        Box::pin(working.carry_out(work, server)).await
     }
 
     /// Removes the containers of the projects that this host has backed up, and keeps their data. Call this when the host was
@@ -161,15 +187,61 @@ impl Backups {
 }
 
 impl Working<'_> {
-    /// Creates the private folder of a service. It is on the disk of the volumes, so that files can be cloned and moved.
-    pub(super) async fn folder_for(&self, data: &ServiceData) -> Result<PathBuf> {
-        let folder = copies_root(&self.shelf)
-            .await?
-            .join(plain_name(&data.project)?)
-            .join(plain_name(&data.service)?);
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+    async fn carry_out(&self, work: Work, server: &mut Server<'_>) -> Result<Value> {
+        Ok(match work {
+            Work::SaveAll(orders, _) => json!(Box::pin(self.save(server, &orders)).await?),
+            Work::Save(data, rule) => {
+                let orders = [Order { data, rule, ..Order::default() }];
+                json!(Box::pin(self.save(server, &orders)).await?.pop().transpose()?)
+            }
+            Work::Fetch(data, step) => {
+                json!(Box::pin(self.fetch(server, &data, &step)).await.map(drop)?)
+            }
+            Work::Replace(data, step) => json!(Box::pin(self.restore(server, &data, &step)).await?),
+            Work::Restore(data, id) => {
+                let parts = data.parts.iter().map(|part| (part.clone(), 0)).collect();
+                let step = RestoreStep {
+                    saved: Saved { id, parts, ..Saved::default() },
+                    ..RestoreStep::default()
+                };
+                json!(Box::pin(self.restore(server, &data, &step)).await?)
+            }
+            Work::Discard(data) => {
+                json!(delete(self.folder_for(&data)?.join(room::FETCHED)).await?)
+            }
+            Work::Test(trial) => json!(Box::pin(self.test(server, &trial)).await?),
+            Work::Forget(..) => Value::Null,
+            Work::Remove(ids) => json!(server.attend(self.restic.remove(&ids)).await?),
+            Work::Prune => {
+                server.attend(self.remove_unfinished()).await?;
+                json!(server.attend(self.restic.prune()).await?)
+            }
+            Work::Check(reads_all) => json!(server.attend(self.restic.check(reads_all)).await?),
+            Work::Tidy(kept) => {
+                let root = self.copies.clone();
+                json!(on_thread(move || Ok(tidy(&root, &kept)?)).await?)
+            }
+        })
+    }
+
+    /// Creates the private folder of a service.
+    pub(super) fn folder_for(&self, data: &ServiceData) -> Result<PathBuf> {
+        let folder = self.copies.join(plain_name(&data.project)?).join(plain_name(&data.service)?);
+        create_private(&folder)?;
         Ok(folder)
     }
+}
+
+pub(super) fn create_private(folder: &Path) -> std::io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+async fn probe(file: Option<String>) -> Result<Probe> {
+    let shelf = Shelf::connect()?;
+    let room = shelf.free().await? + room::size_of_all(&copies_root(&shelf).await?);
+    let has_file =
+        on_thread(move || Ok(file.is_some_and(|file| Path::new(&file).exists()))).await?;
+    Ok(Probe { room, has_file })
 }
 
 async fn copies_root(shelf: &Shelf) -> Result<PathBuf> {
@@ -182,15 +254,16 @@ fn plain_name(name: &str) -> Result<&str> {
     if is_plain {
         Ok(name)
     } else {
-        Err(VolumeError(format!("{name:?} can't be the name of a folder")))
+        Err(failure(format!("{name:?} can't be the name of a folder")))
     }
 }
 
-fn tidy(root: &Path, kept: &BTreeSet<String>) -> Result {
+fn tidy(root: &Path, kept: &BTreeSet<String>) -> std::io::Result<()> {
     for project in present(fs::read_dir(root))?.into_iter().flatten() {
         let project = project?.path();
         for service in fs::read_dir(&project)? {
             let service = service?.path();
+            remove_all(&service.join(room::FETCHED))?;
             if !kept.iter().any(|name| root.join(name) == service) {
                 remove_all(&service)?;
             }

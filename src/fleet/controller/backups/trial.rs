@@ -1,0 +1,127 @@
+//! Tests the last backup of a service on a host with room.
+
+use std::collections::BTreeSet;
+
+use base::time;
+use engines::backups::{Result, Trial, Work, failure, folder_of, name_in_snapshot};
+use engines::images;
+use fleet_types::State;
+use fleet_types::backups::{
+    Machine, Part, SERVICE, Saved, ServiceRecord, Test, age, deployed, host_of, size,
+};
+use planner::backups::{mounted_parts, mounted_paths};
+
+use super::handle::{Backups, Records};
+
+/// Where the command of a test finds the output of a backup's command.
+const OUTPUT_PATH: &str = "/backup/output";
+
+impl Backups {
+    /// Returns a sentence on the success. With a `command` that is not the service's own, a failure is not stored.
+    pub(super) async fn test(
+        &self,
+        records: &Records,
+        name: &str,
+        command: Vec<String>,
+    ) -> Result<String> {
+        let state = &records.state;
+        let is_usual = command.is_empty();
+        let last = state
+            .backups
+            .services
+            .get(name)
+            .map(|record| &record.last)
+            .filter(|last| !last.place.is_lost(state));
+        let last = last.ok_or_else(|| failure(format!("{name} has no backup")))?;
+        let result = Box::pin(self.run_test(state, describe(records, name, last, command)?)).await;
+        let note = |record: &mut ServiceRecord| match &result {
+            Ok(_) => (record.tested, record.test_failure) = (Some(time::wall_seconds()), None),
+            Err(error) if is_usual => record.test_failure = Some(error.to_string()),
+            Err(_) => {}
+        };
+        self.update(SERVICE, name, note).await?;
+        let how = self.note_damage(state, &last.place, result).await?;
+        Ok(format!("The backup of {name} of {} ago works: {how}.", age(state.now, last.time)))
+    }
+
+    async fn run_test(&self, state: &State, trial: Trial) -> Result<String> {
+        let own = host_of(state, &trial.data.name()).unwrap_or_default();
+        let host = self.host_with_room(state, &own, &trial).await?;
+        if let Some(template) = &trial.template {
+            images::deliver(&*self.engines, &template.image, &host.name, &[own.name])
+                .await
+                .map_err(failure)?;
+        }
+        let place = trial.saved.place.clone();
+        let how: String =
+            self.on(state, &host)?.at(state, &place, Work::Test(Box::new(trial))).await?;
+        Ok(format!("on {}, {how}", host.name))
+    }
+
+    /// The service's own host comes first, because any other one learns its secrets.
+    async fn host_with_room(&self, state: &State, own: &Machine, trial: &Trial) -> Result<Machine> {
+        let needed = trial.saved.bytes().saturating_mul(3) / 2;
+        let architecture = |host: &Machine| {
+            state.hosts.get(&host.name).map(|record| &record.platform.architecture)
+        };
+        let may_stand_in = |host: &Machine| {
+            trial.read_paths.is_empty()
+                && !state.is_drained(&host.name)
+                && architecture(host) == architecture(own)
+        };
+        let mut hosts: Vec<_> = Machine::all_ready(state).collect();
+        hosts.retain(|host| host.is_upgraded(state) && (host == own || may_stand_in(host)));
+        hosts.sort_by_key(|host| (host != own, !state.servers.contains(&host.name)));
+        for host in hosts {
+            if self.probe(state, &host, None).await.is_ok_and(|found| found.room >= needed) {
+                return Ok(host);
+            }
+        }
+        Err(failure(format!(
+            "no host that could run the test is up, has this release, and has {} free",
+            size(needed)
+        )))
+    }
+}
+
+fn describe(records: &Records, name: &str, saved: &Saved, command: Vec<String>) -> Result<Trial> {
+    let template = records.template_of(name)?;
+    let service = deployed(&records.state, name);
+    let command = match service.and_then(|service| service.upkeep.backup.as_ref()?.test.as_ref()) {
+        Some(Test::Command(words)) if command.is_empty() => words.clone(),
+        _ => command,
+    };
+    let mut trial =
+        Trial { data: records.data_of(name)?, saved: saved.clone(), command, ..Trial::default() };
+    // A job ends by itself, and only a command can load a dump.
+    if trial.command.is_empty()
+        && (saved.has(&Part::Output) || service.is_some_and(|service| service.cron.is_some()))
+    {
+        return Ok(trial);
+    }
+    let read_only: BTreeSet<_> = mounted_paths(&template)
+        .filter(|(_, is_written)| !is_written)
+        .map(|(path, _)| path)
+        .collect();
+    for (target, mounted) in mounted_parts(&template) {
+        if let Some(found) = mounted.within(saved) {
+            trial.mounts.insert(
+                target,
+                name_in_snapshot(
+                    &found.part,
+                    found.inside.to_str().filter(|path| !path.is_empty()),
+                ),
+            );
+        } else if let Some(path) = mounted.part.path().filter(|path| read_only.contains(path)) {
+            trial.read_paths.insert(target, path.to_owned());
+        }
+    }
+    for (part, _) in &saved.parts {
+        match part {
+            Part::Anonymous(target) => trial.mounts.insert(target.clone(), folder_of(part)),
+            Part::Output => trial.mounts.insert(OUTPUT_PATH.to_owned(), folder_of(part)),
+            Part::Volume(_) | Part::Path(_) => continue,
+        };
+    }
+    Ok(Trial { template: Some(template), ..trial })
+}
