@@ -191,6 +191,8 @@ impl Gossip {
     /// Like [`Gossip::members`], but without the members that are gone and whose name another member
     /// has taken over. Users know members by name, so this is the list to show them.
     pub fn current_members(&self) -> Vec<Arc<Member>> {
+        // A server that has just started answers before its first housekeeping.
+        run::publish_cluster_state(&self.inner, time::now());
         without_replaced(self.members())
     }
 
