@@ -254,7 +254,16 @@ async fn fill_acls(old: &Agent) -> Vec<String> {
     let token = http.put_ok("/v1/acl/token", token).await;
     let legacy = json!({"Name": "old", "Type": "client", "Rules": r#"key "" { policy = "read" }"#});
     http.put_ok("/v1/acl/create", &legacy.to_string()).await;
+    let key = rcgen::KeyPair::generate().expect("a key can be made").public_key_pem();
+    let method = json!({"Name": "ci", "Type": "jwt", "MaxTokenTTL": "5m",
+        "Config": {"JWTValidationPubKeys": [key], "BoundAudiences": ["a"], "ClaimMappings": {"sub": "job"}}});
+    http.put_ok("/v1/acl/auth-method", &method.to_string()).await;
+    let rule =
+        r#"{"AuthMethod":"ci","Selector":"value.job == a","BindType":"role","BindName":"team"}"#;
+    let rule = http.put_ok("/v1/acl/binding-rule", rule).await;
     vec![
+        "/v1/acl/auth-method/ci".to_owned(),
+        format!("/v1/acl/binding-rule/{}", rule["ID"].as_str().expect("the rule has an id")),
         format!("/v1/acl/token/{}", token["AccessorID"].as_str().expect("the token has an id")),
         format!("/v1/acl/policy/name/{CLIENT_TOKEN}"),
         "/v1/acl/role/name/team".to_owned(),

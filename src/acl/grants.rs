@@ -1,9 +1,11 @@
 //! The identities and templates of a token or a role: their rules, and which of them are valid.
 
-use super::records::{Grants, Templated};
+use sha2::{Digest as _, Sha256};
+
+use super::records::{Grants, Policy, Templated};
 use super::rules::Level::{Read, Write};
 use super::rules::Reach::{Exact, Prefix};
-use super::rules::{Resource, Rules};
+use super::rules::{Level, Resource, Rules};
 
 const SERVICE: &str = "builtin/service";
 const NODE: &str = "builtin/node";
@@ -14,7 +16,128 @@ const NOMAD_CLIENT: &str = "builtin/nomad-client";
 /// Maximum length of the name of an identity or a role, in bytes. Source: Consul.
 pub(super) const NAME_BYTES_MAX: usize = 256;
 
+/// A built-in policy that tokens and roles can have as a [`Templated`].
+#[derive(Debug)]
+pub struct Template {
+    /// Such as `builtin/dns`.
+    pub name: &'static str,
+    /// A text for people.
+    pub description: &'static str,
+    /// It may write the resources whose name is its variable with these endings.
+    writes: &'static [(Resource, &'static str)],
+    for_all: &'static [(Resource, Level)],
+}
+
+/// All templates, by name.
+pub static TEMPLATES: &[Template] = &[
+    Template {
+        name: DNS,
+        description: "Reads all that DNS answers with.",
+        writes: &[],
+        for_all: &[(Resource::Node, Read), (Resource::Service, Read), (Resource::Query, Read)],
+    },
+    Template {
+        name: NODE,
+        description: "Registers one node, and reads all services.",
+        writes: &[(Resource::Node, "")],
+        for_all: &[(Resource::Service, Read)],
+    },
+    Template {
+        name: NOMAD_CLIENT,
+        description: "Has the rights that a client of Nomad needs.",
+        writes: &[],
+        for_all: &[
+            (Resource::Agent, Read),
+            (Resource::Key, Read),
+            (Resource::Node, Read),
+            (Resource::Service, Write),
+        ],
+    },
+    Template {
+        name: NOMAD_SERVER,
+        description: "Has the rights that a server of Nomad needs.",
+        writes: &[],
+        for_all: &[
+            (Resource::Acl, Write),
+            (Resource::Agent, Read),
+            (Resource::Node, Read),
+            (Resource::Service, Write),
+        ],
+    },
+    Template {
+        name: SERVICE,
+        description: "Registers one service, and reads the catalog.",
+        writes: &[(Resource::Service, ""), (Resource::Service, "-sidecar-proxy")],
+        for_all: &[(Resource::Service, Read), (Resource::Node, Read)],
+    },
+];
+
+impl Template {
+    /// The template with this name.
+    pub fn named(name: &str) -> Option<&'static Self> {
+        TEMPLATES.iter().find(|template| template.name == name)
+    }
+
+    /// Whether it needs the name of a service or a node.
+    pub fn has_variable(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// Whether this is a valid value of its variable.
+    pub fn takes(&self, variable: &str) -> bool {
+        if self.has_variable() {
+            is_identity(&variable.replace('.', "-"))
+        } else {
+            variable.is_empty()
+        }
+    }
+
+    /// A policy with the same rules, to show them. It is not stored.
+    pub fn policy(&self, variable: &str, datacenters: &[String]) -> Policy {
+        let block = |head: String, level: Level| {
+            format!("\n{head} {{\n\tpolicy = \"{}\"\n}}", level.word())
+        };
+        let exact = self.writes.iter().map(|(resource, end)| {
+            block(format!("{} \"{variable}{end}\"", resource.word()), Write)
+        });
+        let general = self.for_all.iter().map(|(resource, level)| {
+            if resource.has_names() {
+                block(format!("{}_prefix \"\"", resource.word()), *level)
+            } else {
+                format!("\n{} = \"{}\"", resource.word(), level.word())
+            }
+        });
+        let rules: String = exact.chain(general).collect();
+        let id = format!("{:.32x}", Sha256::digest(&rules));
+        Policy {
+            name: format!("synthetic-policy-{id}"),
+            id,
+            description: format!("synthetic policy generated from templated policy: {}", self.name),
+            rules,
+            datacenters: datacenters.to_vec(),
+        }
+    }
+}
+
 impl Grants {
+    /// The identities and templates as policies, to show their rules.
+    pub fn synthetic_policies(&self) -> Vec<Policy> {
+        let policy = |template: &str, variable: &str, datacenters: &[String]| {
+            Some(Template::named(template)?.policy(variable, datacenters))
+        };
+        let services = self
+            .services
+            .iter()
+            .map(|service| policy(SERVICE, &service.name, &service.datacenters));
+        let nodes = self
+            .nodes
+            .iter()
+            .map(|node| policy(NODE, &node.name, std::slice::from_ref(&node.datacenter)));
+        let templated =
+            self.templated.iter().map(|used| policy(&used.template, &used.name, &used.datacenters));
+        services.chain(nodes).chain(templated).flatten().collect()
+    }
+
     /// The rules of the identities and templates that count in a datacenter; `None` if there are none.
     pub(super) fn built_in(&self, datacenter: &String) -> Option<Rules> {
         let counts = |all: &[String]| all.is_empty() || all.contains(datacenter);
@@ -80,16 +203,13 @@ impl Grants {
 impl Templated {
     fn validate(&self) -> Result<(), String> {
         let Self { template, name, .. } = self;
-        match template.as_str() {
-            SERVICE | NODE if is_identity(&name.replace('.', "-")) => Ok(()),
-            SERVICE | NODE => {
+        match Template::named(template) {
+            Some(found) if found.takes(name) => Ok(()),
+            Some(found) if found.has_variable() => {
                 Err(format!("templated policy {template} needs a valid variable name"))
             }
-            DNS | NOMAD_SERVER | NOMAD_CLIENT if name.is_empty() => Ok(()),
-            DNS | NOMAD_SERVER | NOMAD_CLIENT => {
-                Err(format!("templated policy {template} has no variables"))
-            }
-            _ => Err(format!(
+            Some(_) => Err(format!("templated policy {template} has no variables")),
+            None => Err(format!(
                 "no such ACL templated policy with Name {template:?}. There are {SERVICE}, {NODE}, \
                  {DNS}, {NOMAD_SERVER} and {NOMAD_CLIENT}"
             )),
@@ -98,32 +218,11 @@ impl Templated {
 }
 
 fn add(rules: &mut Rules, template: &str, name: &str) {
-    let for_all: &[_] = match template {
-        SERVICE => {
-            rules.add(Resource::Service, Exact, name, Write);
-            rules.add(Resource::Service, Exact, &format!("{name}-sidecar-proxy"), Write);
-            &[(Resource::Service, Read), (Resource::Node, Read)]
-        }
-        NODE => {
-            rules.add(Resource::Node, Exact, name, Write);
-            &[(Resource::Service, Read)]
-        }
-        DNS => &[(Resource::Node, Read), (Resource::Service, Read), (Resource::Query, Read)],
-        NOMAD_SERVER => &[
-            (Resource::Acl, Write),
-            (Resource::Agent, Read),
-            (Resource::Node, Read),
-            (Resource::Service, Write),
-        ],
-        NOMAD_CLIENT => &[
-            (Resource::Agent, Read),
-            (Resource::Key, Read),
-            (Resource::Node, Read),
-            (Resource::Service, Write),
-        ],
-        _ => &[],
-    };
-    for (resource, level) in for_all {
+    let Some(template) = Template::named(template) else { return };
+    for (resource, end) in template.writes {
+        rules.add(*resource, Exact, &[name, end].concat(), Write);
+    }
+    for (resource, level) in template.for_all {
         rules.add(*resource, Prefix, "", *level);
     }
 }

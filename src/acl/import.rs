@@ -9,13 +9,14 @@ use super::manage::touch;
 use super::records::{COPIES, DNS_ID, EPOCH, POLICIES, ROLES, TOKENS, VERSION};
 use super::table::Table;
 
-/// The transactions that replace the tokens, policies and roles with `entries`. They remove the others last, so
+/// The transactions that replace the tokens and all other records with `entries`. They remove the others last, so
 /// a token that is in both never fails. The token for DNS and the copies from a primary datacenter stay.
 pub fn import(table: &Table, entries: &[KvEntry]) -> Vec<Vec<KvOp>> {
     let key = |kind: &str, id: &str| [ACL_PREFIX, kind, id].concat();
     let tokens = table.own.tokens.keys().filter(|id| *id != DNS_ID).map(|id| key(TOKENS, id));
     let present = tokens.chain(table.own.policies.keys().map(|id| key(POLICIES, id)));
     let present = present.chain(table.own.roles.keys().map(|id| key(ROLES, id)));
+    let present = present.chain(table.auth.keys().map(|name| key(&name, "")));
     let imported: BTreeSet<&str> = entries.iter().map(|entry| &*entry.key).collect();
     let gone =
         present.filter(|key| !imported.contains(key.as_str())).map(|key| (key, KvVerb::Delete));

@@ -14,6 +14,7 @@
 //! | | `replication` | the copies from the primary datacenter |
 //! | | `check` | whether a token, or a host without one, may send a request |
 //! | | `manage`, `grants`, `import` | plans for changes of the records |
+//! | | `login` | auth methods and binding rules, which exchange a JWT for a token |
 //! | agents | `resolver`, `agent_tokens` | the rights of tokens, also without servers; the agent's own tokens |
 //! | | `callers` | which callers would be refused if tokens were required |
 //!
@@ -34,6 +35,7 @@ mod collect;
 mod filter;
 mod grants;
 mod import;
+mod login;
 mod lookup;
 mod manage;
 mod merged;
@@ -55,7 +57,9 @@ pub use agent_tokens::{AgentToken, AgentTokens};
 pub use callers::{Seen, Sighting};
 pub use check::{Facts, check, is_hosts_own};
 pub use filter::{filter, unabridged, without_tokens};
+pub use grants::{TEMPLATES, Template};
 pub use import::import;
+pub use login::{AuthChange, AuthMethod, AuthQuestion, BindType, BindingRule, Issuers, Login};
 pub use lookup::look_up;
 pub use manage::{Actor, Plan, plan};
 pub use messages::{Answered, Change, Mode, Question, Selector, TokenDraft, Told, ask, change};

@@ -65,6 +65,7 @@ pub fn look_up(
             let all = table.roles().filter(|it| has(&it.record.grants.policies, policy));
             Told::Roles(all.map(role).collect())
         }
+        Question::Auth(question) => table.auth.answer(question),
         Question::Copies(request) => table.answer_secondary(request),
         Question::Replication => Told::Replication(table.replication(None, false)),
         Question::FromSecondary(question) => look_up(table, rights, question, now)?,

@@ -9,12 +9,15 @@ use client::{Record as _, Secret};
 use uuid::Uuid;
 
 use super::grants::{DNS, NAME_BYTES_MAX, is_name};
+use super::login::{AuthChange, plan_auth};
 use super::messages::{Change, Question, Selector, TokenDraft};
 use super::parse::{Parsed, parse};
 use super::record_set::Author;
 use super::records::{ANONYMOUS_ID, ANONYMOUS_SECRET, DNS_ID, MANAGEMENT_ID, MANAGEMENT_RULES};
 use super::records::{COPIES, EPOCH, LINKED, POLICIES, ROLES, SEEN, SURVEY, TOKENS, VERSION};
-use super::records::{Entry, Grants, Link, Policy, Role, Templated, Token};
+use super::records::{
+    Entry, Grants, Link, Policy, READ_ONLY, READ_ONLY_ID, Role, Templated, Token,
+};
 use super::rights::{Denied, Rights};
 use super::rules::{Level, Resource};
 use super::table::Table;
@@ -26,7 +29,7 @@ const MANAGEMENT: &str = "global-management";
 /// Maximum length of the name of a policy, in bytes. Source: Consul.
 const POLICY_NAME_BYTES_MAX: usize = 128;
 /// The shortest life of a token, in milliseconds. Source: Consul.
-const LIFE_MIN: u64 = 60_000;
+pub(super) const LIFE_MIN: u64 = 60_000;
 /// How long an expired token is kept, in milliseconds, so that a refusal can say that it has expired.
 const EXPIRED_KEPT: u64 = 3_600_000;
 /// How many expired tokens are removed with each new token. So they never pile up, and nothing has to wake up.
@@ -68,7 +71,9 @@ pub fn plan(table: &Table, actor: Actor<'_>, change: &Change, now: u64) -> Resul
                 return Err(Denied(format!("Permission denied: {why}{cure}")));
             }
         }
-        (_, Actor::Server) | (Change::Seen(..), Actor::Host(..)) => {}
+        (_, Actor::Server)
+        | (Change::Seen(..), Actor::Host(..))
+        | (Change::Auth(AuthChange::Login(_) | AuthChange::Logout), _) => {}
         (Change::Prepare(_) | Change::PrepareDns | Change::Survey(_) | Change::Seen(..), _) => {
             return Err(Denied("Permission denied: no token may do this".to_owned()));
         }
@@ -83,21 +88,29 @@ pub fn plan(table: &Table, actor: Actor<'_>, change: &Change, now: u64) -> Resul
     }
     // The first token is trusted, although its caller has no rights.
     let actor = if matches!(change, Change::Bootstrap(_)) { Actor::Server } else { actor };
-    let mut planner = Planner { table, actor, now, operations: Vec::new() };
-    Ok(match planner.change(change.clone()) {
+    let is_confined =
+        matches!(actor, Actor::Token(rights) | Actor::Host(_, rights) if rights.is_confined());
+    let mut planner = Planner { table, actor, now, is_confined, operations: Vec::new() };
+    let planned = match change {
+        Change::Auth(change) => plan_auth(&mut planner, change)?,
+        _ => planner.change(change.clone()),
+    };
+    Ok(match planned {
         Ok(question) => planner.finish(question),
         Err(why) => Plan::Invalid(why),
     })
 }
 
-struct Planner<'a> {
-    table: &'a Table,
-    actor: Actor<'a>,
-    now: u64,
+pub(super) struct Planner<'a> {
+    pub(super) table: &'a Table,
+    pub(super) actor: Actor<'a>,
+    pub(super) now: u64,
+    /// Whether the records that it writes are confined.
+    pub(super) is_confined: bool,
     operations: Vec<KvOp>,
 }
 
-type Planned = Result<Option<Question>, String>;
+pub(super) type Planned = Result<Option<Question>, String>;
 
 impl Planner<'_> {
     fn change(&mut self, change: Change) -> Planned {
@@ -122,24 +135,14 @@ impl Planner<'_> {
             }
             Change::CreateToken(draft) => self.create_token(draft),
             Change::UpdateToken(draft) => self.update_token(draft),
-            Change::CloneToken { accessor, description } => {
-                let Some(other) = self.table.token(&accessor, self.now) else {
-                    return Ok(Some(Question::Token(accessor)));
-                };
-                let mut token = self.table.with_present_links(other.clone()).record;
-                if !description.is_empty() {
-                    token.description = description;
-                }
-                self.add_token(Token {
-                    accessor: random_id(),
-                    secret: Secret(random_id()),
-                    ..token
-                })
-            }
+            Change::CloneToken { accessor, description } => self.clone_token(accessor, description),
             Change::DeleteToken(accessor) => self.delete_token(&accessor.to_ascii_lowercase()),
             Change::PutPolicy(policy) => self.put_policy(policy),
             Change::DeletePolicy(id) if id == MANAGEMENT_ID => {
                 Err(format!("Delete operation not permitted on the builtin {MANAGEMENT} policy"))
+            }
+            Change::DeletePolicy(id) if id == READ_ONLY_ID => {
+                Err(format!("Delete operation not permitted on the builtin {READ_ONLY} policy"))
             }
             Change::DeletePolicy(id) if self.table.copies.is_orphan(POLICIES, &id) => {
                 self.delete(&[COPIES, POLICIES].concat(), Some(&id))
@@ -165,6 +168,7 @@ impl Planner<'_> {
                 let name = if let Actor::Host(Some(own), _) = self.actor { own } else { &name };
                 self.set(&[SEEN, name].concat(), seen.encode(None)).map(|()| None)
             }
+            Change::Auth(_) => unreachable!("`plan` takes these"),
             Change::FromSecondary(_) => Err("A change is passed on only once".to_owned()),
         }
     }
@@ -178,11 +182,11 @@ impl Planner<'_> {
         Plan::Write(self.operations, question)
     }
 
-    fn push(&mut self, name: &str, verb: KvVerb) {
+    pub(super) fn push(&mut self, name: &str, verb: KvVerb) {
         self.operations.push(KvOp { key: [ACL_PREFIX, name].concat(), verb });
     }
 
-    fn set(&mut self, name: &str, value: Bytes) -> Result<(), String> {
+    pub(super) fn set(&mut self, name: &str, value: Bytes) -> Result<(), String> {
         if value.len() > ACL_RECORD_BYTES_MAX {
             return Err(format!(
                 "{} bytes are too many, at most {ACL_RECORD_BYTES_MAX}",
@@ -207,17 +211,16 @@ impl Planner<'_> {
     /// A token stays confined once a confined caller has got its secret.
     fn confines(&self, token: &Token) -> bool {
         let old = self.table.own.tokens.get(&token.accessor);
-        old.is_some_and(|old| old.author == Author::Confined)
-            || matches!(self.actor, Actor::Token(rights) | Actor::Host(_, rights) if rights.is_confined())
+        old.is_some_and(|old| old.author == Author::Confined) || self.is_confined
     }
 
     /// Makes all agents forget the rights that they have cached.
-    fn revoke(&mut self) {
+    pub(super) fn revoke(&mut self) {
         self.push(EPOCH, touch());
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "it ends a change, like the other methods")]
-    fn delete(&mut self, kind: &str, id: Option<&String>) -> Planned {
+    pub(super) fn delete(&mut self, kind: &str, id: Option<&String>) -> Planned {
         if let Some(id) = id {
             self.push(&[kind, id].concat(), KvVerb::Delete);
             self.revoke();
@@ -239,6 +242,15 @@ impl Planner<'_> {
                 name: MANAGEMENT.to_owned(),
                 description: "Builtin Policy that grants unlimited access".to_owned(),
                 rules: MANAGEMENT_RULES.to_owned(),
+                datacenters: Vec::new(),
+            }))?;
+        }
+        if !self.table.own.policies.contains_key(READ_ONLY_ID) {
+            self.put(&Entry::Policy(Policy {
+                id: READ_ONLY_ID.to_owned(),
+                name: READ_ONLY.to_owned(),
+                description: "Builtin Policy that grants unlimited read-only access".to_owned(),
+                rules: MANAGEMENT_RULES.replace("write", "read"),
                 datacenters: Vec::new(),
             }))?;
         }
@@ -270,7 +282,7 @@ impl Planner<'_> {
         })
     }
 
-    fn add_token(&mut self, token: Token) -> Planned {
+    pub(super) fn add_token(&mut self, token: Token) -> Planned {
         let question = Question::Token(token.accessor.clone());
         self.put(&Entry::Token(Token { created: self.now, ..token }))?;
         let (table, now) = (self.table, self.now);
@@ -297,6 +309,9 @@ impl Planner<'_> {
     }
 
     fn create_token(&mut self, TokenDraft { mut token, ttl }: TokenDraft) -> Planned {
+        if !token.auth_method.is_empty() {
+            return Err("AuthMethod field is disallowed outside of Login".to_owned());
+        }
         token.accessor = self.new_id("AccessorID", token.accessor.to_ascii_lowercase())?;
         token.secret.0 = self.new_id("SecretID", token.secret.0)?;
         if token.secret.0.eq_ignore_ascii_case(&token.accessor) {
@@ -331,6 +346,20 @@ impl Planner<'_> {
         self.add_token(token)
     }
 
+    fn clone_token(&mut self, accessor: String, description: String) -> Planned {
+        let Some(other) = self.table.token(&accessor, self.now) else {
+            return Ok(Some(Question::Token(accessor)));
+        };
+        if !other.record.auth_method.is_empty() {
+            return Err("Cannot clone a token created from an auth method".to_owned());
+        }
+        let mut token = self.table.with_present_links(other.clone()).record;
+        if !description.is_empty() {
+            token.description = description;
+        }
+        self.add_token(Token { accessor: random_id(), secret: Secret(random_id()), ..token })
+    }
+
     fn update_token(&mut self, TokenDraft { mut token, ttl }: TokenDraft) -> Planned {
         let accessor = &token.accessor;
         if !is_uuid(accessor) {
@@ -342,6 +371,8 @@ impl Planner<'_> {
             return Err("Changing a tokens SecretID is not permitted".to_owned());
         } else if token.is_local != old.is_local {
             return Err(format!("cannot toggle local mode of {accessor}"));
+        } else if !token.auth_method.is_empty() && token.auth_method != old.auth_method {
+            return Err(format!("Cannot change AuthMethod of {accessor}"));
         } else if ttl != 0 || token.expires.is_some_and(|at| Some(at) != old.expires) {
             return Err(format!("Cannot change expiration time of {accessor}"));
         }
@@ -363,7 +394,7 @@ impl Planner<'_> {
         self.delete(TOKENS, self.table.own.tokens.get_key_value(accessor).map(|(id, _)| id))
     }
 
-    fn link_token(&self, token: &mut Token) -> Result<(), String> {
+    pub(super) fn link_token(&self, token: &mut Token) -> Result<(), String> {
         self.link_grants(&mut token.grants, "token")?;
         link(&mut token.roles, "role", |it| {
             self.table.role(it).map(|it| (&it.record.id, &it.record.name))
@@ -384,6 +415,9 @@ impl Planner<'_> {
     }
 
     fn put_policy(&mut self, mut policy: Policy) -> Planned {
+        if policy.id == READ_ONLY_ID {
+            return Err(format!("Changing the {READ_ONLY} policy is not permitted"));
+        }
         let find = |it: &Selector| self.table.policy(it).map(|it| &it.record.id);
         // A name is unique among the own records, because the primary datacenter can take any name later.
         let find = |selector: &Selector| {
@@ -495,7 +529,7 @@ pub(super) fn touch() -> KvVerb {
     KvVerb::Set { value: Bytes::new(), flags: time::random() }
 }
 
-fn random_id() -> String {
+pub(super) fn random_id() -> String {
     Uuid::new_v4().to_string()
 }
 

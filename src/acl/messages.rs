@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::callers::Seen;
+use super::login::{AuthChange, AuthMethod, AuthQuestion, BindingRule};
 use super::records::{Policy, Role, Stamped, Token};
 use super::replication::{Batch, CopyRequest, Replication};
 use super::rights::Rights;
@@ -86,6 +87,8 @@ pub enum Question {
     Replication,
     /// A question that a secondary datacenter passes on to its primary, and that goes no further.
     FromSecondary(Box<Question>),
+    /// Auth methods or binding rules.
+    Auth(AuthQuestion),
 }
 
 /// A token as a client describes it. Empty ids are chosen by the server.
@@ -134,6 +137,8 @@ pub enum Change {
     Seen(String, Vec<Seen>),
     /// A change that a secondary datacenter passes on to its primary, and that goes no further.
     FromSecondary(Box<Change>),
+    /// A login, a logout, or a change of an auth method or a binding rule.
+    Auth(AuthChange),
 }
 
 /// The content of an answer.
@@ -159,6 +164,10 @@ pub enum Told {
     Changed(Box<Told>, Batch),
     /// How the copying from the primary datacenter goes.
     Replication(Replication),
+    /// Auth methods, by name.
+    AuthMethods(Vec<Stamped<AuthMethod>>),
+    /// Binding rules, by id.
+    BindingRules(Vec<Stamped<BindingRule>>),
 }
 
 /// An answer.

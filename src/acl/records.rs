@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `token/ACCESSOR`, `policy/ID`, `role/ID` | a [`Token`], a [`Policy`], a [`Role`] |
+//! | `method/NAME`, `binding/ID` | an auth method, with its name in lower case; a binding rule |
 //! | `version` | none. Each change rewrites it, on the condition that it is unchanged |
 //! | `epoch` | none. Each change that may take a right away rewrites it |
 //! | `bootstrap` | none. It exists once there has been a first token |
@@ -57,6 +58,10 @@ session_prefix "" {
 	policy = "write"
 }"#;
 
+/// The name and the id of the policy that reads all. Source: Consul 1.17.
+pub(super) const READ_ONLY: &str = "builtin/global-read-only";
+pub(super) const READ_ONLY_ID: &str = "00000000-0000-0000-0000-000000000002";
+
 pub(super) const TOKENS: &str = "token/";
 pub(super) const POLICIES: &str = "policy/";
 pub(super) const ROLES: &str = "role/";
@@ -88,6 +93,9 @@ pub struct Token {
     pub created: u64,
     /// When it expires, likewise.
     pub expires: Option<u64>,
+    /// The auth method whose login has made it, or empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub auth_method: String,
 }
 
 impl Token {
@@ -264,6 +272,10 @@ impl<T: Serialize, M: Serialize> Marked<T, M> {
 /// The reserved key of a record, for a backup.
 pub fn entry(record: &Entry, create: Index, modify: Index) -> KvEntry {
     let (name, value) = record.encode();
-    let key = [ACL_PREFIX, &name].concat().into();
+    reserved_entry(&name, value, create, modify)
+}
+
+pub(super) fn reserved_entry(name: &str, value: Bytes, create: Index, modify: Index) -> KvEntry {
+    let key = [ACL_PREFIX, name].concat().into();
     KvEntry { key, value, flags: 0, session: None, lock_index: 0, create, modify }
 }

@@ -230,6 +230,12 @@ impl Resolver {
         })
     }
 
+    /// The credential with which DNS asks other datacenters. Tokens may count there even if they don't here.
+    pub fn remote_dns_credential(&self) -> Credential {
+        let own = || self.token(AgentToken::Dns).map(Credential::Token);
+        self.dns_credential().or_else(own).unwrap_or_else(|| self.credential(None))
+    }
+
     /// Returns a future that ends at the next change that may concern the rights of any caller. Create it before
     /// looking at the rights, so that no change is lost in between.
     pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {

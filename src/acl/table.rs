@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::model::{ACL_PREFIX, Index, KvEntry};
 use client::Credential;
 
+use super::login::AuthRecords;
 use super::messages::Mode;
 use super::record_set::{Author, RecordSet, decode};
 use super::records::{
@@ -24,6 +25,7 @@ pub struct Table {
     is_enforced: bool,
     limits_local_users: Option<bool>,
     pub(super) own: RecordSet,
+    pub(super) auth: AuthRecords,
     pub(super) copies: Copies,
     /// The datacenters to which this one has a direct link.
     pub(super) links: BTreeSet<String>,
@@ -90,7 +92,7 @@ impl Table {
             }
             BOOTSTRAP => self.bootstrap = entry.map(|entry| entry.create),
             SURVEY => self.survey = modify.unwrap_or_default(),
-            _ => {}
+            _ => self.auth.update(name, entry),
         }
     }
 

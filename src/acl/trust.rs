@@ -14,6 +14,7 @@ use std::sync::Arc;
 use client::Secret;
 use serde::{Deserialize, Serialize};
 
+use super::login::BindType;
 use super::messages::{Change, Selector, TokenDraft};
 use super::parse::parse;
 use super::record_set::{Author, KnownToken};
@@ -168,14 +169,19 @@ impl Table {
                 .is_some_and(|known| is_powerful(known) || is_futile(&known.stored.record)),
             Change::PutPolicy(policy) => {
                 let new = parse(&policy.rules).map(|parsed| parsed.rules).unwrap_or_default();
-                (is_remote && new.deploys()) || self.guards_policy(&policy.id, &new)
+                (is_remote && new.deploys())
+                    || self.guards_policy(&policy.id, &new)
+                    || (is_sensitive(Some(&new)) && self.is_bound(BindType::Policy, &policy.name))
             }
             Change::DeletePolicy(id) => self.guards_policy(id, &Rules::default()),
             Change::PutRole(role) => {
                 (is_remote && self.own_rules(&role.grants).flatten().any(Rules::deploys))
                     || self.guards_role(&role.id, &role.grants)
+                    || (self.has_sensitive(&role.grants)
+                        && self.is_bound(BindType::Role, &role.name))
             }
             Change::DeleteRole(id) => self.guards_role(id, &Grants::default()),
+            Change::Auth(change) => self.guards_method(change),
             // A deleted token gives no right, and no token makes the other changes.
             Change::DeleteToken(_)
             | Change::Bootstrap(_)
@@ -201,9 +207,10 @@ impl Table {
         })
     }
 
-    fn has_trusted_user(&self, name: &str) -> bool {
+    pub(super) fn has_trusted_user(&self, name: &str) -> bool {
         self.trusted_tokens()
             .flat_map(|token| self.own.dependencies(&[TOKENS, &token.accessor].concat()))
+            .chain(self.bound_records())
             .any(|used| used == name)
     }
 }

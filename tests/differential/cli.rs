@@ -31,6 +31,9 @@ const LINES_MIN: usize = 150;
 /// The patterns that are masked before the comparison, each with its placeholder.
 static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let masks = [
+        // Consul has this policy since 1.17.
+        (r"\nbuiltin/global-read-only:(\n +.*)+", ""),
+        (r#",\s*\{[^{}]*"builtin/global-read-only"[^{}]*\}"#, ""),
         (r"127\.\d+\.\d+\.\d+", "<ip>"),
         (r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", "<id>"),
         (r"\d{4}-\d\d-\d\d[T ][0-9:.]+(Z| [+]0000 UTC)?", "<time>"),

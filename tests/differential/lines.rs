@@ -79,6 +79,10 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ),
     ("svc/b.json", "{\"service\":{\"name\":\"fc\",\"tags\":[\"x\"]}}"),
     ("svc/note.txt", "no definition"),
+    (
+        "jwt.json",
+        r#"{"JWTValidationPubKeys":["-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAESOx6/+34NC5o0+H0Y48qvdDGSDmZ\nJjRkzz2HGjlflc6TUYcUbnv5Ai0EzItjyTNMXAFoWQRw65WiQyS5+CTBfg==\n-----END PUBLIC KEY-----\n"]}"#,
+    ),
     ("bad.hcl", "bogus = 1"),
     (
         "rules.hcl",
@@ -341,8 +345,8 @@ pub(super) static LINES: &[Line] = &[
     ours("version", "each program prints its own name"),
     line("acl token list"),
     line("tls ca create"),
-    ours("login", "we do not support access control"),
-    ours("logout", "we do not support access control"),
+    line("login"),
+    line("logout"),
     ours("connect", "we have no service mesh"),
     ours("intention check a b", "we have no service mesh"),
     ours("config list -kind=service-defaults", "we have no configuration entries"),

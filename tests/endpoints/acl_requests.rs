@@ -1,10 +1,11 @@
 //! The requests of access control. Their examples run against a server with `acl.enabled`.
 
-use super::requests::{Request, get, put, read, request};
+use super::requests::{Completion, Request, get, put, read, request};
 
 /// The ids that the examples show. The test replaces them by the ids that the server generated.
 pub(super) const POLICY_ID: &str = "e359bd81-baca-903e-7e64-1ccd9fdc78f5";
 pub(super) const ROLE_ID: &str = "aa770e5b-8b0b-7fcf-e5a1-8535fcc388b4";
+pub(super) const RULE_ID: &str = "000ed53c-e2d3-e7e6-31a5-c19bc3518a3d";
 
 pub(super) const ACCESS: &[Request] = &[
     put(
@@ -51,7 +52,8 @@ pub(super) const ACCESS: &[Request] = &[
         "/v1/acl/token/<accessor>",
         "/v1/acl/token/6a1253d2-1785-24fd-91c2-f8e78c745511",
         "Reads a token. Its secret is hidden from a caller that may not write tokens.",
-    ),
+    )
+    .with(&[("expanded", "also its roles, and the rules of all its policies")]),
     read("/v1/acl/token/self", "/v1/acl/token/self", "Reads the token of the request."),
     put(
         "/v1/acl/token/<accessor>/clone",
@@ -62,7 +64,42 @@ pub(super) const ACCESS: &[Request] = &[
     read("/v1/acl/tokens", "/v1/acl/tokens", "Lists the tokens.").with(&[
         ("policy", "only those with the policy of this id"),
         ("role", "only those with the role of this id"),
+        ("authmethod", "only those from a login with this auth method"),
     ]),
+    get("/v1/acl/templated-policies", "/v1/acl/templated-policies", "Lists the templated policies."),
+    get("/v1/acl/templated-policy/name/<name>", "/v1/acl/templated-policy/name/builtin/dns", "Reads a templated policy."),
+    request("POST", "/v1/acl/templated-policy/preview/<name>", "/v1/acl/templated-policy/preview/builtin/service", "Shows its rules for one name.")
+        .body(r#"{"Name":"web"}"#),
+    put(
+        "/v1/acl/auth-method",
+        "/v1/acl/auth-method",
+        "Creates an [auth method](login.md#auth-methods): `Name`, `Type`, `Config`, `MaxTokenTTL`, \
+         `TokenLocality`, `DisplayName`, `Description`.",
+    )
+    .body(r#"{"Name":"ci","Type":"jwt","Config":{"JWTValidationPubKeys":["-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA/5p73c7rKcRgWobcxDCAFhMVU0TghG/DEnzqA5h2DkQ=\n-----END PUBLIC KEY-----"]}}"#),
+    put("/v1/acl/auth-method/<name>", "/v1/acl/auth-method/ci", "Replaces an auth method.")
+        .body(r#"{"Config":{"JWTValidationPubKeys":["-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA/5p73c7rKcRgWobcxDCAFhMVU0TghG/DEnzqA5h2DkQ=\n-----END PUBLIC KEY-----"],"ClaimMappings":{"sub":"job"}}}"#),
+    read("/v1/acl/auth-method/<name>", "/v1/acl/auth-method/ci", "Reads an auth method."),
+    read("/v1/acl/auth-methods", "/v1/acl/auth-methods", "Lists the auth methods, without their `Config`."),
+    put(
+        "/v1/acl/binding-rule",
+        "/v1/acl/binding-rule",
+        "Creates a [binding rule](login.md#binding-rules): `AuthMethod`, `Selector`, `BindType`, \
+         `BindName`, `BindVars`, `Description`.",
+    )
+    .body(r#"{"AuthMethod":"ci","BindType":"service","BindName":"${value.job}"}"#),
+    put("/v1/acl/binding-rule/<id>", "/v1/acl/binding-rule/000ed53c-e2d3-e7e6-31a5-c19bc3518a3d", "Replaces a binding rule.")
+        .body(r#"{"Selector":"value.job == shop","BindType":"policy","BindName":"app"}"#),
+    read("/v1/acl/binding-rule/<id>", "/v1/acl/binding-rule/000ed53c-e2d3-e7e6-31a5-c19bc3518a3d", "Reads a binding rule."),
+    read("/v1/acl/binding-rules", "/v1/acl/binding-rules", "Lists the binding rules.")
+        .with(&[("authmethod", "only those of this auth method")]),
+    request("POST", "/v1/acl/login", "/v1/acl/login", "Exchanges a JWT for a token, and needs no token itself. A refused JWT is 403.")
+        .body(r#"{"AuthMethod":"ci","BearerToken":"JWT","Meta":{"run":"7"}}"#)
+        .completion(Completion::Status(403)),
+    request("POST", "/v1/acl/logout", "/v1/acl/logout", "Deletes the token of the request. One that is not from a login is 403.")
+        .completion(Completion::Status(403)),
+    request("DELETE", "/v1/acl/binding-rule/<id>", "/v1/acl/binding-rule/000ed53c-e2d3-e7e6-31a5-c19bc3518a3d", "Deletes a binding rule."),
+    request("DELETE", "/v1/acl/auth-method/<name>", "/v1/acl/auth-method/ci", "Deletes an auth method with its rules and tokens."),
     put(
         "/v1/agent/token/<kind>",
         "/v1/agent/token/dns",

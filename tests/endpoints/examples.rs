@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::harness::{Agent, Engine, Http, Reply, Role, free_address, is_consul, skip};
 
-use super::acl_requests::{POLICY_ID, ROLE_ID};
+use super::acl_requests::{POLICY_ID, ROLE_ID, RULE_ID};
 use super::requests::{Completion, KEY, QUERY_ID, REQUESTS, Request, SESSION_ID};
 
 /// The client, and the values that later examples take from earlier responses.
@@ -46,6 +46,7 @@ impl Run {
             ("POST", "/v1/query") => self.ids.push((QUERY_ID, field(&reply, "ID"))),
             ("PUT", "/v1/acl/policy") => self.ids.push((POLICY_ID, field(&reply, "ID"))),
             ("PUT", "/v1/acl/role") => self.ids.push((ROLE_ID, field(&reply, "ID"))),
+            ("PUT", "/v1/acl/binding-rule") => self.ids.push((RULE_ID, field(&reply, "ID"))),
             ("PUT", "/v1/acl/bootstrap") => self.token = field(&reply, "SecretID"),
             ("GET", "/v1/snapshot") => self.archive = reply.body,
             _ => {}

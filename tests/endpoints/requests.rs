@@ -92,7 +92,7 @@ impl Request {
         Self { body, ..self }
     }
 
-    const fn completion(self, completion: Completion) -> Self {
+    pub(super) const fn completion(self, completion: Completion) -> Self {
         Self { completion, ..self }
     }
 }
@@ -481,6 +481,8 @@ const OPERATION: &[Request] = &[
         .with(&[("cas", "writes only if its `ModifyIndex` is this one")])
         .body(r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","ServerStabilizationTime":"10s"}"#),
     get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads whether each server is healthy: 200, or 429 if one isn't."),
+    get("/v1/operator/usage", "/v1/operator/usage", "Counts the nodes, services and instances.")
+        .with(&[("global", "also those that the token may read in other datacenters")]),
     get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the health of the servers with more details."),
     request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip key on all members.")
         .with(RELAY)

@@ -80,7 +80,6 @@ impl Endpoint {
     }
 }
 
-const LOGIN: &str = "there is no login by JWT or OIDC";
 const MESH: &str = "there is no service mesh";
 
 const KV: &str = "api::kv differential::http::kv";
@@ -210,7 +209,7 @@ const OPERATOR_ROWS: &[Endpoint] = &[
     yes("GET", "/v1/operator/autopilot/health", T2, OPERATOR),
     yes("GET", "/v1/operator/autopilot/state", T2, "api::operator").newer(),
     yes("GET POST PUT DELETE", "/v1/operator/keyring", T2, OPERATOR),
-    no("GET", "/v1/operator/usage", "only Consul's own web interface uses it").newer(),
+    yes("GET", "/v1/operator/usage", T2, "api::operator").newer(),
 ];
 
 const ACL_ROWS: &[Endpoint] = &[
@@ -229,10 +228,17 @@ const ACL_ROWS: &[Endpoint] = &[
     yes("GET PUT DELETE", "/v1/acl/role/<id>", T2, ACL),
     yes("GET", "/v1/acl/role/name/<name>", T2, ACL),
     yes("GET", "/v1/acl/replication", T2, ACL),
-    no("GET", "/v1/acl/auth-methods", LOGIN),
-    no("GET", "/v1/acl/binding-rules", LOGIN),
-    no("POST", "/v1/acl/login", LOGIN),
-    no("POST", "/v1/acl/logout", LOGIN),
+    yes("GET", "/v1/acl/auth-methods", T2, ACL),
+    yes("PUT", "/v1/acl/auth-method", T2, ACL),
+    yes("GET PUT DELETE", "/v1/acl/auth-method/<name>", T2, ACL),
+    yes("GET", "/v1/acl/binding-rules", T2, ACL),
+    yes("PUT", "/v1/acl/binding-rule", T2, ACL),
+    yes("GET PUT DELETE", "/v1/acl/binding-rule/<id>", T2, ACL),
+    yes("POST", "/v1/acl/login", T2, ACL),
+    yes("POST", "/v1/acl/logout", T2, ACL),
+    yes("GET", "/v1/acl/templated-policies", T3, "secure::logins").newer(),
+    yes("GET", "/v1/acl/templated-policy/name/<name>", T3, "secure::logins").newer(),
+    yes("POST", "/v1/acl/templated-policy/preview/<name>", T3, "secure::logins").newer(),
     no("PUT", "/v1/acl/create", "removed in Consul 1.11, like the other legacy ACL endpoints"),
 ];
 

@@ -63,19 +63,16 @@ fn rules(level: &str) -> String {
     format!(r#"deploy "shop" {{ policy = "{level}" }}"#)
 }
 
-fn up(project: &str, host: &Value) -> Value {
+pub(super) fn up(project: &str, host: &Value) -> Value {
     let labels = json!({ "com.docker.compose.project": project, "com.docker.compose.service": "web",
         "com.docker.compose.oneoff": "False" });
     let template = json!({ "request": { "Labels": labels, "HostConfig": host } });
     json!({ "up": { "services": { "web": { "template": template } } } })
 }
 
-#[tokio::test]
-async fn a_token_for_one_project_reaches_only_that_one_on_each_route() {
-    if is_consul() {
-        return;
-    }
-    let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Tasks::new());
+/// Starts a server with tokens, an HTTPS port and a simulated Engine.
+pub(super) async fn server_for_deployments(tasks: &Tasks) -> Member {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("tcp://{}", listener.local_addr().unwrap());
     let engine = axum::Router::new().fallback(async |uri: Uri| engine_answer(uri.path()));
     tasks.spawn_until_shutdown(async { axum::serve(listener, engine).await.unwrap() });
@@ -85,6 +82,16 @@ async fn a_token_for_one_project_reaches_only_that_one_on_each_route() {
     server.wait_for(&["node", "ls"], "certified").await;
     server.run(&["secure", "-acl", "-yes"]).await;
     server.wait_for_deny().await;
+    server
+}
+
+#[tokio::test]
+async fn a_token_for_one_project_reaches_only_that_one_on_each_route() {
+    if is_consul() {
+        return;
+    }
+    let tasks = Tasks::new();
+    let server = server_for_deployments(&tasks).await;
     let privileged = json!({ "NetworkMode": "none", "Privileged": true });
     for name in ["shop", OTHER] {
         server.ask("PUT", &format!("{COMPOSE}project/{name}"), &up(name, &privileged)).await;

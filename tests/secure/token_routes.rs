@@ -51,6 +51,8 @@ fn needed(RouteText { method, path, .. }: &RouteText) -> Rank {
     ];
     match *method {
         _ if FLEET_ROUTES.contains(path) || is(&["/v1/acl/bootstrap"]) => Nobody,
+        // They need a JWT, or the token of a login.
+        _ if is(&["/v1/acl/login", "/v1/acl/logout"]) => Nobody,
         // It needs the right to use Docker, which the user of this test has.
         _ if is(&["/v1/internal/network-attach/"]) => Wrong,
         "OPTIONS" => Wrong,
@@ -128,6 +130,7 @@ impl Fixture {
             "/v1/agent/service/register" => json!({"Name": "other"}),
             "/v1/agent/check/register" => json!({"Name": "other", "TTL": "1h"}),
             "/v1/agent/check/update/" => json!({"Status": "passing"}),
+            "/v1/acl/binding-rule" | "/v1/acl/binding-rule/" => json!({"BindType": "role"}),
             "/v1/internal/acl/authorize" => json!([]),
             _ => json!({}),
         };
@@ -204,8 +207,7 @@ async fn each_token_gives_only_its_rights_on_each_route() {
 fn is_right(route: &RouteText, rank: Rank, status: u16, text: &str) -> bool {
     let is_refused = status == 403 || (route.path == "/v1/txn" && status == 409);
     // These routes have no data, and say so to each caller that has any token.
-    let is_absent =
-        route.path.starts_with("/v1/acl/") && (matches!(status, 410 | 501) || text == "[]");
+    let is_absent = route.path.starts_with("/v1/acl/") && status == 410;
     let shows_too_much = rank < Reading && status == 200 && text.contains(WORD);
     (is_refused == (rank < needed(route)) || is_absent) && !shows_too_much
 }

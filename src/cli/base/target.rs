@@ -165,6 +165,13 @@ impl Servers {
         in_own_datacenter(self.open()?, self.datacenter.clone()).await
     }
 
+    /// Creates a client that sends no token, and so works before the token's file exists.
+    pub fn open_anonymously(&self) -> Result<Api> {
+        let target = Target { token: None, token_file: None, ..self.target.clone() };
+        let env = Environment { http_token: None, http_token_file: None, ..environment() };
+        target.open_with(&env, self, &target.chosen()?)
+    }
+
     /// Creates a client that adds these flags to every request.
     pub fn open(&self) -> Result<Api> {
         self.target.open_with(&environment(), self, &self.target.chosen()?)

@@ -15,6 +15,7 @@ mod keyring;
 mod kv;
 mod kv_export;
 mod lock;
+mod login;
 mod maint;
 mod members;
 mod membership;

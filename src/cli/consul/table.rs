@@ -5,8 +5,8 @@ use cli_base::commands::{Commands, Group, Run};
 use cli_base::console::Console;
 
 use super::{
-    acl, catalog, debug, event, exec, info, keyring, kv, lock, maint, members, membership, monitor,
-    rtt, services, session, snapshot, tls, watch,
+    acl, catalog, debug, event, exec, info, keyring, kv, lock, login, maint, members, membership,
+    monitor, rtt, services, session, snapshot, tls, watch,
 };
 
 /// The commands of this crate.
@@ -39,6 +39,8 @@ enum Command {
     Kv(kv::Kv),
     Leave(membership::Leave),
     Lock(lock::Lock),
+    Login(login::Login),
+    Logout(login::Logout),
     Maint(maint::Maint),
     Members(members::Members),
     Monitor(monitor::Monitor),
@@ -76,6 +78,8 @@ impl Run for Command {
             Self::Kv(kv) => kv.run(console).await,
             Self::Leave(leave) => leave.run(console).await,
             Self::Lock(lock) => lock.run(console).await,
+            Self::Login(login) => Box::pin(login.run(console)).await,
+            Self::Logout(logout) => logout.run(console).await,
             Self::Maint(maint) => maint.run(console).await,
             Self::Members(members) => members.run(console).await,
             Self::Monitor(monitor) => monitor.run(console).await,

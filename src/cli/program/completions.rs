@@ -74,6 +74,6 @@ mod tests {
         }
         assert_eq!(run("completions x").0, 1);
         assert_eq!(run("-autocomplete-install").0, 1);
-        assert_eq!(run("acl auth-method list -format=json").0, 1);
+        assert_eq!(run("acl translate-rules list -format=json").0, 1);
     }
 }

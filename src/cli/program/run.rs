@@ -179,8 +179,8 @@ mod tests {
         let why = "consul kv has no command \"git\". Did you mean \"consul kv get\"?\n";
         assert!(code == 1 && err.starts_with("Reads and writes") && err.ends_with(why), "{err}");
         assert_eq!(run_line("kv").0, 1);
-        let (code, _, err) = run_line("acl auth-method list");
-        assert!(code == 1 && err.starts_with("acl auth-method is not supported"), "{err}");
+        let (code, _, err) = run_line("acl translate-rules list");
+        assert!(code == 1 && err.starts_with("acl translate-rules is not supported"), "{err}");
     }
 
     #[test]

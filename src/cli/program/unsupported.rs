@@ -1,19 +1,11 @@
 //! Consul's commands that this program does not support, and the error for each.
 
 /// The unsupported commands, and the feature that each belongs to.
-const UNSUPPORTED: &[(&str, &str)] = &[
-    ("connect", "the service mesh"),
-    ("intention", "the service mesh"),
-    ("login", "auth methods"),
-    ("logout", "auth methods"),
-];
+const UNSUPPORTED: &[(&str, &str)] =
+    &[("connect", "the service mesh"), ("intention", "the service mesh")];
 
 /// The unsupported subcommands of `acl`, and the feature that each belongs to.
-const UNSUPPORTED_ACL: &[(&str, &str)] = &[
-    ("auth-method", "auth methods"),
-    ("binding-rule", "auth methods"),
-    ("translate-rules", "legacy tokens"),
-];
+const UNSUPPORTED_ACL: &[(&str, &str)] = &[("translate-rules", "legacy tokens")];
 
 /// Consul's subcommands of `config`. In this program, `config` has different subcommands.
 const UNSUPPORTED_CONFIG: &[&str] = &["delete", "list", "read", "write"];
@@ -43,9 +35,9 @@ mod tests {
     #[test]
     fn unsupported_commands_are_reported() {
         for (line, expected) in [
-            (&["acl", "binding-rule", "list"][..], "acl binding-rule is not supported: "),
+            (&["acl", "translate-rules", "list"][..], "acl translate-rules is not supported: "),
             (&["config", "list", "-kind=x"], "config list is not supported: "),
-            (&["login"], "login is not supported: "),
+            (&["connect"], "connect is not supported: "),
         ] {
             let words: Vec<String> = line.iter().map(|&word| word.to_owned()).collect();
             assert!(error(&words).is_some_and(|text| text.starts_with(expected)), "{line:?}");

@@ -2,27 +2,11 @@
 
 use std::time::Duration;
 
-use base::http_client;
-use base::proxy::Proxies;
+pub(crate) use base::internet::client;
 use base::time::wall_seconds;
 use jiff::fmt::rfc2822::DateTimeParser;
+use reqwest::Response;
 use reqwest::header::{DATE, RETRY_AFTER};
-use reqwest::{Certificate, ClientBuilder, Proxy, Response};
-
-/// Trusts the authorities of this host, the usual public ones and `more`, and uses the proxies of the
-/// environment.
-pub(crate) async fn client(more: Vec<Certificate>) -> ClientBuilder {
-    let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs);
-    let native = native.await.map(|found| found.certs).unwrap_or_default();
-    let known = native.iter().chain(webpki_root_certs::TLS_SERVER_ROOT_CERTS);
-    let known = known.filter(|der| webpki::anchor_from_trusted_cert(der).is_ok());
-    let trusted = known.filter_map(|der| Certificate::from_der(der).ok()).chain(more);
-    let proxies = Proxies::from_environment();
-    http_client::builder()
-        .tls_certs_only(trusted)
-        .proxy(Proxy::custom(move |url| proxies.of(url).cloned()))
-        .user_agent("portolan")
-}
 
 /// The time of the server that has answered, in seconds since 1970.
 pub(crate) fn clock(answer: &Response) -> Option<u64> {

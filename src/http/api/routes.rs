@@ -479,6 +479,7 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(status::peers(call))),
         "the servers' addresses",
     ),
+    operator(GET, "/v1/operator/usage", Async(|call| Box::pin(catalog::usage(call))), "counts"),
     operator(
         GET,
         "/v1/operator/raft/configuration",

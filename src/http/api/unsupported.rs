@@ -143,13 +143,6 @@ pub(super) fn no_page(_: &Call) -> Outcome {
     Err(Failure::new(StatusCode::NOT_FOUND, "the UI's own endpoints are not served"))
 }
 
-/// The routes of auth methods, binding rules and login.
-pub(super) fn login(_: &Call) -> Outcome {
-    let text =
-        "Auth methods and login are not supported. Make a token with \"portolan acl token create\"";
-    Err(Failure::new(StatusCode::NOT_IMPLEMENTED, text))
-}
-
 /// The routes of the tokens before Consul 1.4. Source of the status: Consul 1.11.
 pub(super) fn legacy_tokens(_: &Call) -> Outcome {
     Err(Failure::new(StatusCode::GONE, LEGACY))

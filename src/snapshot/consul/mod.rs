@@ -5,7 +5,8 @@
 //! not imported, but counted by type and reported, see [`LeftOut`]. An unknown type or any damage
 //! fails the whole import, so that a state is never restored only in part.
 //!
-//! Three things are left out on purpose:
+//! Four things are left out on purpose:
+//! - The nodes, instances and checks that Consul has copied from a peer.
 //! - The ids of nodes that ran an agent. The agents of this cluster have new ids, and an agent
 //!   can't register a node name that belongs to another id.
 //! - The instances of the service `consul`. They are the servers of the old cluster.
@@ -13,6 +14,7 @@
 //!   the highest index of a record.
 
 mod kind;
+mod logins;
 mod mesh;
 pub mod msgpack;
 mod read;

@@ -43,6 +43,7 @@ pub(super) fn token(record: &Packed<'_>) -> Result<KvEntry, Refused> {
         is_local: matches!(record.field("Local"), Packed::Boolean(true)),
         created: millis(record.field("CreateTime")).unwrap_or_default(),
         expires: Some(expires).filter(|at| *at > 0),
+        auth_method: text(record, "AuthMethod"),
     };
     Ok(entry(&Entry::Token(token), record))
 }
@@ -124,12 +125,12 @@ fn datacenters(record: &Packed<'_>) -> Vec<String> {
 }
 
 /// An id, which becomes a part of a key.
-fn id(record: &Packed<'_>, field: &str) -> Result<String, Refused> {
+pub(super) fn id(record: &Packed<'_>, field: &str) -> Result<String, Refused> {
     let id = Uuid::try_parse(&text(record, field)).map(|id| id.to_string());
     id.map_err(|_invalid| (INVALID_ACL, format!("{:?}", text(record, "Description"))))
 }
 
-fn text(record: &Packed<'_>, field: &str) -> String {
+pub(super) fn text(record: &Packed<'_>, field: &str) -> String {
     String::from_utf8_lossy(record.field(field).bytes()).into_owned()
 }
 

@@ -1,7 +1,7 @@
 //! Compares `/v1/acl/`: the bootstrap, and tokens, policies and roles with their errors.
 
 use super::acl_intended::*;
-use super::ask::{Request, delete, get, put};
+use super::ask::{Request, delete, get, post, put};
 use super::intended::WRITE_INDEX;
 use super::run::Pair;
 
@@ -148,6 +148,40 @@ const TOKENS: &[Request] = &[
     get("/v1/acl/token/self").with_headers(READER),
 ];
 
+/// Its JWT has the subject `web`, and ends in the year 2100.
+const LOGIN: Request = post("/v1/acl/login", r#"{"AuthMethod":"ci","Meta":{"a":"b"},"BearerToken":"eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJ3ZWIiLCJpYXQiOjE2MDAwMDAwMDAsImV4cCI6NDEwMjQ0NDgwMH0.-O4OhUq7ARLiyJanAdi55fTv17WATGD-vXqT1JBg3GfKleGRZXshLI-nSVz1yJiM1niS2Tx9kp7UBCWKH5FzFQ"}"#).with_headers(&[("x-consul-token", "")]);
+const JOB: &[(&str, &str)] = &[("x-consul-token", "{job}")];
+
+#[rustfmt::skip]
+const LOGINS: &[Request] = &[
+    get("/v1/acl/auth-methods"),
+    put("/v1/acl/auth-method", "{}"),
+    put("/v1/acl/auth-method", r#"{"Name":"ci","Type":"jwt","Description":"d","MaxTokenTTL":"10m","Config":{"ClaimMappings":{"sub":"job"},"JWTValidationPubKeys":["-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAESOx6/+34NC5o0+H0Y48qvdDGSDmZ\nJjRkzz2HGjlflc6TUYcUbnv5Ai0EzItjyTNMXAFoWQRw65WiQyS5+CTBfg==\n-----END PUBLIC KEY-----\n"]}}"#),
+    put("/v1/acl/auth-method/ci", r#"{"Name":"other"}"#),
+    get("/v1/acl/auth-method/ci"),
+    get("/v1/acl/auth-method/none").differs(&[&INDEXED_ROLE]),
+    LOGIN,
+    put("/v1/acl/binding-rule", r#"{"AuthMethod":"none","BindType":"role","BindName":"r"}"#),
+    put("/v1/acl/binding-rule", r#"{"AuthMethod":"ci","BindType":"x","BindName":"r"}"#),
+    put("/v1/acl/binding-rule", r#"{"AuthMethod":"ci","BindType":"role","BindName":"r"}"#).saves("rule", "/ID"),
+    LOGIN,
+    put("/v1/acl/binding-rule/{rule}", r#"{"Selector":"value.job == web","BindType":"service","BindName":"${value.job}"}"#),
+    get("/v1/acl/binding-rule/{rule}"),
+    get("/v1/acl/binding-rules?authmethod=ci"),
+    LOGIN.saves("job", "/SecretID"),
+    get("/v1/acl/tokens?authmethod=ci").saves("made", "/0/AccessorID"),
+    put("/v1/acl/token/{made}/clone", "{}"),
+    put("/v1/acl/token/{made}", r#"{"AuthMethod":"other","Local":true}"#),
+    post("/v1/acl/logout", ""),
+    post("/v1/acl/logout", "").with_headers(JOB),
+    post("/v1/acl/logout", "").with_headers(JOB),
+    LOGIN,
+    delete("/v1/acl/auth-method/ci"),
+    get("/v1/acl/tokens?authmethod=ci"),
+    get("/v1/acl/binding-rules"),
+    delete("/v1/acl/binding-rule/{rule}"),
+];
+
 #[tokio::test]
 async fn acl_records() {
     let global = &[&WRITE_INDEX, &DEFAULT_POLICY, &REFUSAL_TEXT, &LEADER, &LISTED_SECRET];
@@ -155,7 +189,7 @@ async fn acl_records() {
     let masked =
         |row: Request| if row.masked_fields.is_empty() { row.masking(VOLATILE) } else { row };
     let as_root = |row: Request| if row.sent.is_empty() { row.with_headers(ROOT) } else { row };
-    let managed = [POLICIES, ROLES, TOKENS].concat().into_iter().map(as_root);
+    let managed = [POLICIES, ROLES, TOKENS, LOGINS].concat().into_iter().map(as_root);
     let rows: Vec<_> = WITHOUT_TOKEN.iter().copied().chain(managed).map(masked).collect();
     pair.send_all(&rows).await;
     pair.end();

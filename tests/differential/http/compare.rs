@@ -65,7 +65,13 @@ impl Answer {
         let json = reply.header("content-type") == Some("application/json");
         let parsed = if json { serde_json::from_str::<Value>(&text).ok() } else { None };
         let body = match parsed {
-            Some(value) => Body::Json(value_masked("", value, row, saved)),
+            Some(mut value) => {
+                // Consul has this policy since 1.17.
+                if let Value::Array(items) = &mut value {
+                    items.retain(|item| item["Name"] != "builtin/global-read-only");
+                }
+                Body::Json(value_masked("", value, row, saved))
+            }
             None => Body::Text(text_masked(&text, saved)),
         };
         Self { status: reply.status, headers: headers.collect(), body }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::records::Token;
 use super::show::Format;
-use super::{policy, role, token};
+use super::{auth_method, binding_rule, policy, role, template, token};
 
 const NOT_REQUIRED: &str = "Tokens don't count yet: every client of an HTTP or HTTPS port may read and write all \
     keys and services. Run \"portolan secure -acl\" before you open a port.";
@@ -30,6 +30,12 @@ const AGENT_TOKENS: [(&str, &str); 7] = [
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Acl {
+    /// Manages auth methods, which name the issuers of JWTs for "login".
+    #[command(subcommand)]
+    AuthMethod(auth_method::Command),
+    /// Manages binding rules, which give rights to the tokens of "login".
+    #[command(subcommand)]
+    BindingRule(binding_rule::Command),
     Bootstrap(Bootstrap),
     /// Manages policies, which are named sets of rules.
     #[command(subcommand)]
@@ -38,6 +44,9 @@ pub(crate) enum Acl {
     #[command(subcommand)]
     Role(role::Command),
     SetAgentToken(SetAgentToken),
+    /// Shows the built-in policies.
+    #[command(subcommand)]
+    TemplatedPolicy(template::Command),
     /// Manages tokens. A client sends the secret of a token; its accessor only names it.
     #[command(subcommand)]
     Token(token::Command),
@@ -70,7 +79,7 @@ pub(crate) struct SetAgentToken {
 
 /// The agent of a command that takes only flags.
 #[derive(Debug, clap::Args)]
-pub(super) struct Agent {
+pub(crate) struct Agent {
     #[command(flatten)]
     target: Servers,
     #[arg(hide = true)]
@@ -81,10 +90,13 @@ impl Acl {
     pub(crate) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let creator = if let Self::Token(token) = &self { token.creator() } else { None };
         let text = match self {
+            Self::AuthMethod(method) => Box::pin(method.run()).await,
+            Self::BindingRule(rule) => Box::pin(rule.run()).await,
             Self::Bootstrap(bootstrap) => bootstrap.run().await,
             Self::Policy(policy) => policy.run().await,
             Self::Role(role) => role.run().await,
             Self::SetAgentToken(set) => set.run().await,
+            Self::TemplatedPolicy(template) => template.run().await,
             Self::Token(token) => token.run().await,
         }?;
         if !text.is_empty() {

@@ -59,12 +59,9 @@ impl GrantFlags {
             [_] if self.templated_policy.len() != 1 => {
                 bail!("-var needs exactly one -templated-policy")
             }
-            [var] => match var.split_once(':') {
-                Some((key, name)) if key.eq_ignore_ascii_case("name") => {
-                    Some(Variables { name: name.to_owned() })
-                }
-                _ => bail!("Malformed -var argument: {var:?}; the only variable is name:VALUE"),
-            },
+            [var] => Some(Variables::parse(var, ':').with_context(|| {
+                format!("Malformed -var argument: {var:?}; the only variable is name:VALUE")
+            })?),
             _ => bail!("-var is given twice; the only variable is name:VALUE"),
         };
         let policy = |text: &str| {

@@ -3,7 +3,9 @@
 use anyhow::{Context as _, Result, bail};
 use cli_base::api::Api;
 use cli_base::path::ApiPath;
+use reqwest::Method;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::commands::given;
 
@@ -34,6 +36,10 @@ pub(super) const POLICY: Kind = Kind {
     built_in: Some(("global-management", "00000000-0000-0000-0000-000000000001")),
 };
 pub(super) const ROLE: Kind = Kind { name: "role", list: "acl/roles", built_in: None };
+pub(super) const AUTH_METHOD: Kind =
+    Kind { name: "auth method", list: "acl/auth-methods", built_in: None };
+pub(super) const BINDING_RULE: Kind =
+    Kind { name: "binding rule", list: "acl/binding-rules", built_in: None };
 
 /// The flags that select a policy or a role.
 #[derive(Debug, clap::Args)]
@@ -58,7 +64,7 @@ struct Listed {
 impl Kind {
     /// The path of the record with this id.
     pub(super) fn path(self, id: &str) -> ApiPath {
-        ApiPath::named(&format!("acl/{}/", self.name), id)
+        ApiPath::named(&format!("acl/{}/", self.name.replace(' ', "-")), id)
     }
 
     /// An id for an error. That of a token is cut, because people give the secret by mistake.
@@ -102,6 +108,16 @@ impl Kind {
         found.with_context(|| {
             format!("{}: No such {} with name {name}", self.undetermined(), self.name)
         })
+    }
+
+    /// Reads a record of a kind for which the API answers 404 if it is missing.
+    pub(super) async fn find<T: DeserializeOwned>(self, api: &Api, id: &str) -> Result<Option<T>> {
+        let answer = api.send(Method::GET, self.path(id), &[], Vec::new()).await;
+        let found = answer.and_then(|answer| match answer.status {
+            404 if answer.body.is_empty() => Ok(None),
+            _ => answer.expect_ok()?.stored().map(Some),
+        });
+        found.with_context(|| format!("Error reading {} {id:?}", self.name))
     }
 
     /// Deletes a record.

@@ -4,6 +4,8 @@
 //! use. Start reading in `commands.rs`. `records.rs` has the JSON of the API, `ids.rs` finds a record
 //! by its name or the beginning of its id, and `grants.rs` has the flags that give rights.
 
+mod auth_method;
+mod binding_rule;
 mod commands;
 mod grants;
 mod ids;
@@ -11,6 +13,7 @@ mod policy;
 mod records;
 mod role;
 mod show;
+mod template;
 #[cfg(test)]
 mod tests;
 mod token;

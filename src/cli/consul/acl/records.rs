@@ -47,6 +47,14 @@ pub(super) struct Variables {
     pub(super) name: String,
 }
 
+impl Variables {
+    /// Reads `name`, the separator, and the value.
+    pub(super) fn parse(text: &str, separator: char) -> Option<Self> {
+        let (key, name) = text.split_once(separator)?;
+        key.eq_ignore_ascii_case("name").then(|| Self { name: name.to_owned() })
+    }
+}
+
 /// Everything that gives rights to a token or a role. A role has no roles.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -130,4 +138,21 @@ pub(super) struct Version {
     pub(super) hash: Option<String>,
     pub(super) create_index: u64,
     pub(super) modify_index: u64,
+}
+
+/// A token with all that gives it rights.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ExpandedToken {
+    #[serde(rename = "ExpandedPolicies")]
+    pub(super) policies: Option<Vec<Policy>>,
+    #[serde(rename = "ExpandedRoles")]
+    pub(super) roles: Option<Vec<Role>>,
+    #[serde(rename = "AgentACLDefaultPolicy")]
+    pub(super) default_policy: String,
+    #[serde(rename = "AgentACLDownPolicy")]
+    pub(super) down_policy: String,
+    #[serde(rename = "ResolvedByAgent")]
+    pub(super) agent: String,
+    #[serde(flatten)]
+    pub(super) token: Token,
 }

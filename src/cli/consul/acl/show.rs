@@ -8,17 +8,17 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde_json::ser::{PrettyFormatter, Serializer};
 
-use super::records::{Grants, Link, Policy, Role, Token, Version};
+use super::records::{ExpandedToken, Grants, Link, Policy, Role, Token, Version};
 
 /// The indentation of the items of a list.
-const INDENT: &str = "   ";
+pub(super) const INDENT: &str = "   ";
 /// The column in which the values of a token begin, and that for policies and roles.
-const TOKEN_WIDTH: usize = 18;
-const NAMED_WIDTH: usize = 14;
+pub(super) const TOKEN_WIDTH: usize = 18;
+pub(super) const NAMED_WIDTH: usize = 14;
 
 /// The flag that selects the format.
 #[derive(Debug, clap::Args)]
-pub(super) struct Format {
+pub(crate) struct Format {
     /// Format of the output.
     #[arg(long, value_name = "pretty|json", default_value = "pretty")]
     format: String,
@@ -26,7 +26,7 @@ pub(super) struct Format {
 
 /// The flags that select the format and the details.
 #[derive(Debug, clap::Args)]
-pub(super) struct Output {
+pub(crate) struct Output {
     #[command(flatten)]
     format: Format,
     /// Also show the hash and the indexes.
@@ -81,7 +81,7 @@ impl Style {
     }
 }
 
-fn json(value: &impl Serialize) -> Result<String> {
+pub(super) fn json(value: &impl Serialize) -> Result<String> {
     let mut text = Vec::new();
     let indent = PrettyFormatter::with_indent(b"    ");
     value.serialize(&mut Serializer::with_formatter(&mut text, indent))?;
@@ -89,22 +89,22 @@ fn json(value: &impl Serialize) -> Result<String> {
 }
 
 /// Lines with labels and aligned values.
-struct Block {
+pub(super) struct Block {
     lines: Vec<String>,
     width: usize,
 }
 
 impl Block {
-    fn new(width: usize) -> Self {
+    pub(super) fn new(width: usize) -> Self {
         Self { lines: Vec::new(), width }
     }
 
-    fn field(&mut self, label: &str, value: impl Display) {
+    pub(super) fn field(&mut self, label: &str, value: impl Display) {
         self.lines.push(format!("{:1$}{value}", format!("{label}:"), self.width));
     }
 
     /// Adds a field if it has a value.
-    fn optional(&mut self, label: &str, value: Option<impl Display>) {
+    pub(super) fn optional(&mut self, label: &str, value: Option<impl Display>) {
         if let Some(value) = value {
             self.field(label, value);
         }
@@ -120,6 +120,10 @@ impl Block {
         let hash = STANDARD.decode(version.hash.as_deref().unwrap_or_default()).unwrap_or_default();
         let digits: Vec<_> = hash.iter().map(|byte| format!("{byte:02x}")).collect();
         self.field("Hash", digits.concat());
+        self.indexes(version);
+    }
+
+    pub(super) fn indexes(&mut self, version: &Version) {
         self.field("Create Index", version.create_index);
         self.field("Modify Index", version.modify_index);
     }
@@ -150,7 +154,7 @@ impl Block {
     }
 
     /// All lines, each after `indent` and with its line break.
-    fn text(&self, indent: &str) -> String {
+    pub(super) fn text(&self, indent: &str) -> String {
         self.lines.iter().flat_map(|line| [indent, line, "\n"]).collect()
     }
 }
@@ -174,6 +178,31 @@ impl Shown for Token {
         }
         block.grants(&self.grants);
         block.text("")
+    }
+
+    fn entry(&self, meta: bool) -> String {
+        self.whole(meta)
+    }
+}
+
+impl Shown for ExpandedToken {
+    fn whole(&self, meta: bool) -> String {
+        let mut defaults = Block::new(TOKEN_WIDTH);
+        defaults.field("Resolved By", &self.agent);
+        defaults.field("Default Policy", &self.default_policy);
+        defaults.field("Down Policy", &self.down_policy);
+        let mut parts = vec![self.token.whole(meta)];
+        parts.extend(
+            self.roles.iter().flatten().map(|role| format!("=== Role ===\n{}", role.whole(meta))),
+        );
+        parts.extend(
+            self.policies
+                .iter()
+                .flatten()
+                .map(|policy| format!("=== Policy ===\n{}\n", policy.whole(meta))),
+        );
+        parts.push(defaults.text(""));
+        parts.join("\n")
     }
 
     fn entry(&self, meta: bool) -> String {

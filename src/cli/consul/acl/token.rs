@@ -10,7 +10,7 @@ use serde_json::json;
 use super::commands::{Agent, given, write};
 use super::grants::{GrantFlags, links};
 use super::ids::{ROLE, TOKEN};
-use super::records::{Grants, Token};
+use super::records::{ExpandedToken, Grants, Token};
 use super::show::{Format, Output};
 
 const NO_ID: &str = "Must specify the -id parameter";
@@ -118,6 +118,9 @@ pub(crate) struct Read {
     /// Show the token with which this command is called.
     #[arg(long = "self")]
     own: bool,
+    /// Also show its roles, and the rules of all its policies.
+    #[arg(long)]
+    expanded: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -311,6 +314,12 @@ impl Read {
             let token = api.get_stored(TOKEN.path(&id), &[]).await;
             token.with_context(|| format!("Error reading token {:?}", TOKEN.shown(&id)))?
         };
+        if self.expanded {
+            let expanded = api
+                .get_stored::<ExpandedToken>(TOKEN.path(&token.accessor), &[("expanded", "true")])
+                .await;
+            return style.one(&expanded.context("Error reading token")?);
+        }
         style.one(&token)
     }
 }

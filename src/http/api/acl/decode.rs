@@ -3,7 +3,8 @@
 use std::fmt::Display;
 
 use acl::{
-    Grants, Link, NodeIdentity, Policy, Role, ServiceIdentity, Templated, Token, TokenDraft,
+    AuthMethod, BindType, BindingRule, Grants, Link, Login, NodeIdentity, Policy, Role,
+    ServiceIdentity, Templated, Token, TokenDraft,
 };
 use base::go_format::{GoError, parse_duration_nanos};
 use client::Secret;
@@ -100,11 +101,8 @@ pub(super) fn token(value: &Value) -> Result<TokenDraft, Failure> {
     if !field(value, "Token", "Rules")?.is_empty() || !field(value, "Token", "Type")?.is_empty() {
         return Err(Failure::bad(format!("Bad request: {LEGACY}")));
     }
-    if !field(value, "Token", "AuthMethod")?.is_empty() {
-        return Err(Failure::internal("AuthMethod field is disallowed outside of Login"));
-    }
     let (token, end, ttl) = record(value, "Token", |fields| {
-        for name in ["Rules", "Type", "AuthMethod", "Legacy"] {
+        for name in ["Rules", "Type", "Legacy"] {
             fields.take(name);
         }
         let token = Token {
@@ -114,6 +112,7 @@ pub(super) fn token(value: &Value) -> Result<TokenDraft, Failure> {
             grants: grants(fields)?,
             roles: items(fields, "Roles", link)?,
             is_local: fields.boolean("Local")?,
+            auth_method: fields.string("AuthMethod")?,
             ..Token::default()
         };
         Ok((token, fields.string("ExpirationTime")?, fields.take("ExpirationTTL").cloned()))
@@ -160,5 +159,58 @@ pub(super) fn role(value: &Value) -> Result<Role, Failure> {
             description: fields.string("Description")?,
             grants: grants(fields)?,
         })
+    })
+}
+
+pub(super) fn auth_method(value: &Value) -> Result<AuthMethod, Failure> {
+    record(value, "AuthMethod", |fields| {
+        if let Some(rule) = fields.list("NamespaceRules")?.first() {
+            return Err(mismatch(rule, "NamespaceRules", "Consul Enterprise"));
+        }
+        let nanos = match fields.take("MaxTokenTTL") {
+            Some(text) if text == "" => 0,
+            _ => fields.duration_nanos("MaxTokenTTL")?,
+        };
+        let negative = |_| mismatch(&nanos.into(), "MaxTokenTTL", "positive duration");
+        Ok(AuthMethod {
+            name: fields.string("Name")?,
+            kind: fields.string("Type")?,
+            display_name: fields.string("DisplayName")?,
+            description: fields.string("Description")?,
+            token_ttl: u64::try_from(nanos).map_err(negative)?.div_ceil(1_000_000),
+            locality: fields.string("TokenLocality")?,
+            config: fields.take("Config").cloned().unwrap_or_default(),
+            is_confined: false,
+        })
+    })
+}
+
+pub(super) fn binding_rule(value: &Value) -> Result<BindingRule, Failure> {
+    let word = field(value, "BindingRule", "BindType")?;
+    let unknown = || Failure::internal(format!("Invalid Binding Rule: unknown BindType {word:?}"));
+    let bind_type = BindType::parse(&word).ok_or_else(unknown)?;
+    record(value, "BindingRule", |fields| {
+        fields.take("BindType");
+        let mut variables =
+            Fields::plain(fields.take("BindVars").unwrap_or(&Value::Null), "BindVars")?;
+        let variable = variables.string("Name")?;
+        variables.finish()?;
+        Ok(BindingRule {
+            id: fields.string("ID")?,
+            description: fields.string("Description")?,
+            method: fields.string("AuthMethod")?,
+            selector: fields.string("Selector")?,
+            bind_type,
+            bind_name: fields.string("BindName")?,
+            variable,
+            is_confined: false,
+        })
+    })
+}
+
+pub(super) fn login(value: &Value) -> Result<Login, Failure> {
+    record(value, "Login", |fields| {
+        let jwt = Secret(fields.string("BearerToken")?);
+        Ok(Login::new(fields.string("AuthMethod")?, jwt, fields.string_map("Meta")?))
     })
 }

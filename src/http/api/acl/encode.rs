@@ -1,6 +1,6 @@
 //! Writes tokens, policies and roles as Consul's JSON, which leaves out empty lists.
 
-use acl::{Grants, Link, Policy, Role, Stamped, Token};
+use acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Stamped, Token};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -10,6 +10,12 @@ fn add_list(shown: &mut Value, name: &str, items: impl Iterator<Item = Value>) {
     let items: Vec<_> = items.collect();
     if !items.is_empty() {
         shown[name] = items.into();
+    }
+}
+
+fn add_text(shown: &mut Value, name: &str, text: &str) {
+    if !text.is_empty() {
+        shown[name] = text.into();
     }
 }
 
@@ -47,6 +53,10 @@ fn add_grants(shown: &mut Value, grants: &Grants, roles: &[Link]) {
 /// Adds the hash and the indexes. Clients only compare the hash, so it need not be Consul's.
 fn stamped<T>(mut shown: Value, id: &str, record: &Stamped<T>) -> Value {
     shown["Hash"] = STANDARD.encode(Sha256::digest(format!("{id} {}", record.modify.0))).into();
+    indexed(shown, record)
+}
+
+fn indexed<T>(mut shown: Value, record: &Stamped<T>) -> Value {
     shown["CreateIndex"] = record.create.0.into();
     shown["ModifyIndex"] = record.modify.0.into();
     shown
@@ -61,6 +71,7 @@ pub(super) fn token(stored: &Stamped<Token>) -> Value {
     let mut shown = json!({"AccessorID": token.accessor, "SecretID": token.secret, "Description": token.description});
     add_grants(&mut shown, &token.grants, &token.roles);
     shown["Local"] = token.is_local.into();
+    add_text(&mut shown, "AuthMethod", &token.auth_method);
     if let Some(at) = token.expires {
         shown["ExpirationTime"] = moment(at);
     }
@@ -98,4 +109,37 @@ pub(super) fn role(stored: &Stamped<Role>) -> Value {
     let mut shown = json!({"ID": id, "Name": name, "Description": description});
     add_grants(&mut shown, grants, &[]);
     stamped(shown, id, stored)
+}
+
+pub(super) fn auth_method(stored: &Stamped<AuthMethod>) -> Value {
+    let method = &stored.record;
+    let mut shown = json!({});
+    if method.token_ttl > 0 {
+        shown["MaxTokenTTL"] = base::go_format::format_duration(method.token_ttl).into();
+    }
+    add_text(&mut shown, "Name", &method.name);
+    add_text(&mut shown, "Type", &method.kind);
+    add_text(&mut shown, "DisplayName", &method.display_name);
+    add_text(&mut shown, "Description", &method.description);
+    add_text(&mut shown, "TokenLocality", &method.locality);
+    shown["Config"] = method.config.clone();
+    shown["Config"].sort_all_objects();
+    indexed(shown, stored)
+}
+
+/// In a list, an auth method lacks its configuration.
+pub(super) fn shorten_method(method: &mut Value) {
+    if let Some(fields) = method.as_object_mut() {
+        fields.shift_remove("Config");
+    }
+}
+
+pub(super) fn binding_rule(stored: &Stamped<BindingRule>) -> Value {
+    let rule = &stored.record;
+    let mut shown = json!({"ID": rule.id, "Description": rule.description, "AuthMethod": rule.method,
+        "Selector": rule.selector, "BindType": rule.bind_type, "BindName": rule.bind_name});
+    if !rule.variable.is_empty() {
+        shown["BindVars"] = json!({"Name": rule.variable});
+    }
+    indexed(shown, stored)
 }

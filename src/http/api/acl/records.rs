@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use acl::{Answered, Change, Question, Selector, Told};
+use acl::{Answered, AuthChange, Change, Question, Selector, Told};
 use axum::http::StatusCode;
 use base::limits::ACL_RECORD_BYTES_MAX;
 use client::{Client, Credential, Secret};
 use serde_json::Value;
 
-use super::{decode, encode};
+use super::{decode, encode, templates};
 use crate::call::{Call, Discovery, Outcome, Output};
 use crate::error::Failure;
 use crate::json;
@@ -29,21 +29,28 @@ pub(super) async fn ask(
     answered.map_err(|why| Failure::from(why).indexed())
 }
 
-async fn change(call: &Call, client: &Client, change: Change) -> Result<Told, Failure> {
+pub(super) async fn change(call: &Call, client: &Client, change: Change) -> Result<Told, Failure> {
     let told = acl::change(client, &change).await?.told;
-    let is_new =
-        matches!(change, Change::Bootstrap(_) | Change::CreateToken(_) | Change::CloneToken { .. });
+    let is_new = matches!(
+        change,
+        Change::Bootstrap(_)
+            | Change::CreateToken(_)
+            | Change::CloneToken { .. }
+            | Change::Auth(AuthChange::Login(_))
+    );
     if let Some(acl) = call.common.guards.acl.as_ref().filter(|_| !is_new) {
         acl.forget();
     }
     if let Told::Invalid(why) = told { Err(Failure::internal(why)) } else { Ok(told) }
 }
 
-fn records(told: &Told) -> Result<Vec<Value>, Failure> {
+pub(super) fn records(told: &Told) -> Result<Vec<Value>, Failure> {
     Ok(match told {
         Told::Tokens(all) => all.iter().map(encode::token).collect(),
         Told::Policies(all) => all.iter().map(encode::policy).collect(),
         Told::Roles(all) => all.iter().map(encode::role).collect(),
+        Told::AuthMethods(all) => all.iter().map(encode::auth_method).collect(),
+        Told::BindingRules(all) => all.iter().map(encode::binding_rule).collect(),
         _ => return Err(unexpected()),
     })
 }
@@ -53,7 +60,7 @@ pub(super) fn unexpected() -> Failure {
     Failure::internal("A server has answered another question")
 }
 
-fn not_found() -> Failure {
+pub(super) fn not_found() -> Failure {
     Failure::new(StatusCode::FORBIDDEN, "ACL not found")
 }
 
@@ -61,46 +68,56 @@ fn about(output: Output, answered: &Answered) -> Output {
     output.about_state(answered.index, answered.known_leader, Duration::ZERO)
 }
 
-async fn one(call: &Call, client: &Client, question: Question) -> Outcome {
+pub(super) async fn one(call: &Call, client: &Client, question: Question) -> Outcome {
     first(call, &ask(call, client, question).await?)
 }
 
 fn first(call: &Call, answered: &Answered) -> Outcome {
     let output = match (records(&answered.told)?.first(), &answered.told) {
         (Some(record), _) => call.json(record),
-        (None, Told::Roles(_)) => Output::empty().status(StatusCode::NOT_FOUND),
+        (None, Told::Roles(_) | Told::AuthMethods(_) | Told::BindingRules(_)) => {
+            Output::empty().status(StatusCode::NOT_FOUND)
+        }
         (None, _) => return Err(not_found().indexed()),
     };
     Ok(about(output, answered))
 }
 
-async fn list(call: &Call, question: Question) -> Outcome {
+pub(super) async fn list(call: &Call, question: Question) -> Outcome {
     let answered = ask(call, call.client(), question).await?;
     offload::costly().await; // there may be many thousands
     let mut all = records(&answered.told)?;
-    if matches!(answered.told, Told::Policies(_)) {
-        all.iter_mut().for_each(encode::shorten_policy);
+    let method = text(call, "authmethod");
+    match answered.told {
+        Told::Policies(_) => all.iter_mut().for_each(encode::shorten_policy),
+        Told::AuthMethods(_) => all.iter_mut().for_each(encode::shorten_method),
+        Told::Tokens(_) if !method.is_empty() => {
+            all.retain(|token| {
+                token["AuthMethod"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(&method))
+            });
+        }
+        _ => {}
     }
     Ok(about(call.json(&all), &answered))
 }
 
-async fn put(call: &Call, wanted: Change) -> Outcome {
+pub(super) async fn put(call: &Call, wanted: Change) -> Outcome {
     let told = change(call, call.client(), wanted).await?;
     records(&told)?.first().map(|record| call.json(record)).ok_or_else(not_found)
 }
 
-async fn delete(call: &Call, wanted: Change) -> Outcome {
+pub(super) async fn delete(call: &Call, wanted: Change) -> Outcome {
     change(call, call.client(), wanted).await.map(|_| call.flag(true))
 }
 
 /// The body of a request. `kind` is the word in Consul's error.
-async fn body(call: &mut Call, kind: &str) -> Result<Value, Failure> {
+pub(super) async fn body(call: &mut Call, kind: &str) -> Result<Value, Failure> {
     let bytes = call.body(ACL_RECORD_BYTES_MAX, "limits").await?;
     json::parse(&bytes).map_err(|why| decode::failure(kind, why))
 }
 
 /// A body that may be missing.
-async fn optional_body(call: &mut Call, kind: &str) -> Result<Value, Failure> {
+pub(super) async fn optional_body(call: &mut Call, kind: &str) -> Result<Value, Failure> {
     let bytes = call.body(ACL_RECORD_BYTES_MAX, "limits").await?;
     if bytes.is_empty() {
         Ok(Value::Null)
@@ -109,7 +126,7 @@ async fn optional_body(call: &mut Call, kind: &str) -> Result<Value, Failure> {
     }
 }
 
-fn text(call: &Call, name: &str) -> String {
+pub(super) fn text(call: &Call, name: &str) -> String {
     call.params.get(name).unwrap_or_default().to_owned()
 }
 
@@ -123,13 +140,13 @@ fn selector(call: &Call, kind: &str) -> Result<Selector, Failure> {
     }
 }
 
-fn id(call: &Call, kind: &str) -> Result<String, Failure> {
+pub(super) fn id(call: &Call, kind: &str) -> Result<String, Failure> {
     let missing = || Failure::bad(format!("Bad request: Missing {kind} ID"));
     Some(call.rest.clone()).filter(|id| !id.is_empty()).ok_or_else(missing)
 }
 
 /// The id of a policy or a role that is written: that of the path, or none for a new one.
-fn written_id(call: &Call, kind: &str, in_body: &str) -> Result<String, Failure> {
+pub(super) fn written_id(call: &Call, kind: &str, in_body: &str) -> Result<String, Failure> {
     let lower = kind.to_lowercase();
     let why = match (call.rest.as_str(), in_body) {
         (id, "") => return Ok(id.to_owned()),
@@ -156,8 +173,6 @@ pub(super) async fn bootstrap(mut call: Call) -> Outcome {
 pub(super) async fn tokens(call: Call) -> Outcome {
     let (policy, role, service) =
         (text(&call, "policy"), text(&call, "role"), text(&call, "servicename"));
-    // No token comes from an auth method, and no token has a role with this id.
-    let role = if text(&call, "authmethod").is_empty() { role } else { "none".to_owned() };
     list(&call, Question::Tokens { policy, role, service }).await
 }
 
@@ -177,12 +192,15 @@ pub(super) async fn own_token(call: Call) -> Outcome {
 
 /// `GET /v1/acl/token/<accessor>`.
 pub(super) async fn token(call: Call) -> Outcome {
-    if !matches!(call.params.get("expanded"), None | Some("false")) {
-        return Err(Failure::bad(
-            "Bad request: \"expanded\" is not supported; read the policies one by one",
-        ));
+    let answered = ask(&call, call.client(), Question::Token(id(&call, "token")?)).await?;
+    if !matches!(call.params.get("expanded"), None | Some("false"))
+        && let Told::Tokens(found) = &answered.told
+        && let Some(token) = found.first()
+    {
+        let expanded = templates::expanded(&call, token).await?;
+        return Ok(about(call.json(&expanded), &answered));
     }
-    one(&call, call.client(), Question::Token(id(&call, "token")?)).await
+    first(&call, &answered)
 }
 
 /// `PUT /v1/acl/token`, `/v1/acl/token/<accessor>` and `/v1/acl/token/<accessor>/clone`.

@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 
-use super::{agent, records};
+use super::{agent, logins, records, templates};
 use crate::caller::Right;
 use crate::routes::Handler::{Async, Immediate};
 use crate::routes::{Handler, LIKEWISE, Route};
@@ -13,7 +13,6 @@ const PUT: Method = Method::PUT;
 const POST: Method = Method::POST;
 const DELETE: Method = Method::DELETE;
 
-const NO_LOGIN: Handler = Immediate(unsupported::login);
 const NO_LEGACY: Handler = Immediate(unsupported::legacy_tokens);
 
 const fn acl(method: Method, path: &'static str, run: Handler, text: &'static str) -> Route {
@@ -27,8 +26,18 @@ pub(crate) static ACL_ROUTES: &[Route] = &[
         Async(|call| Box::pin(records::bootstrap(call))),
         "makes the first token",
     ),
-    acl(POST, "/v1/acl/login", NO_LOGIN, "says that there is no login"),
-    acl(POST, "/v1/acl/logout", NO_LOGIN, LIKEWISE),
+    acl(
+        POST,
+        "/v1/acl/login",
+        Async(|call| Box::pin(logins::login(call))),
+        "exchanges a JWT for a token",
+    ),
+    acl(
+        POST,
+        "/v1/acl/logout",
+        Async(|call| Box::pin(logins::logout(call))),
+        "removes the token of a login",
+    ),
     acl(
         GET,
         "/v1/acl/replication",
@@ -93,16 +102,79 @@ pub(crate) static ACL_ROUTES: &[Route] = &[
         Async(|call| Box::pin(records::role(call))),
         "a role by its name",
     ),
-    acl(GET, "/v1/acl/auth-methods", Immediate(unsupported::empty_list), "an empty list"),
-    acl(PUT, "/v1/acl/auth-method", NO_LOGIN, "says that there is no login"),
-    acl(GET, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
-    acl(PUT, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
-    acl(DELETE, "/v1/acl/auth-method/", NO_LOGIN, LIKEWISE),
-    acl(GET, "/v1/acl/binding-rules", Immediate(unsupported::empty_list), "an empty list"),
-    acl(PUT, "/v1/acl/binding-rule", NO_LOGIN, "says that there is no login"),
-    acl(GET, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
-    acl(PUT, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
-    acl(DELETE, "/v1/acl/binding-rule/", NO_LOGIN, LIKEWISE),
+    acl(
+        GET,
+        "/v1/acl/auth-methods",
+        Async(|call| Box::pin(logins::methods(call))),
+        "all auth methods",
+    ),
+    acl(
+        PUT,
+        "/v1/acl/auth-method",
+        Async(|call| Box::pin(logins::put_method(call))),
+        "a new auth method",
+    ),
+    acl(
+        GET,
+        "/v1/acl/auth-method/",
+        Async(|call| Box::pin(logins::method(call))),
+        "an auth method",
+    ),
+    acl(
+        PUT,
+        "/v1/acl/auth-method/",
+        Async(|call| Box::pin(logins::put_method(call))),
+        "changes an auth method",
+    ),
+    acl(
+        DELETE,
+        "/v1/acl/auth-method/",
+        Async(|call| Box::pin(logins::delete_method(call))),
+        "removes an auth method",
+    ),
+    acl(
+        GET,
+        "/v1/acl/binding-rules",
+        Async(|call| Box::pin(logins::rules(call))),
+        "all binding rules",
+    ),
+    acl(
+        PUT,
+        "/v1/acl/binding-rule",
+        Async(|call| Box::pin(logins::put_rule(call))),
+        "a new binding rule",
+    ),
+    acl(GET, "/v1/acl/binding-rule/", Async(|call| Box::pin(logins::rule(call))), "a binding rule"),
+    acl(
+        PUT,
+        "/v1/acl/binding-rule/",
+        Async(|call| Box::pin(logins::put_rule(call))),
+        "changes a binding rule",
+    ),
+    acl(
+        DELETE,
+        "/v1/acl/binding-rule/",
+        Async(|call| Box::pin(logins::delete_rule(call))),
+        "removes a binding rule",
+    ),
+    acl(
+        GET,
+        "/v1/acl/templated-policies",
+        Async(|call| Box::pin(templates::list(call))),
+        "all templated policies",
+    ),
+    acl(
+        GET,
+        "/v1/acl/templated-policy/name/",
+        Async(|call| Box::pin(templates::read(call))),
+        "a templated policy",
+    ),
+    acl(
+        POST,
+        "/v1/acl/templated-policy/preview/",
+        Async(|call| Box::pin(templates::preview(call))),
+        "the rules of a templated policy",
+    ),
     acl(POST, "/v1/acl/rules/translate", NO_LEGACY, "says that there are no legacy tokens"),
     acl(GET, "/v1/acl/rules/translate/", NO_LEGACY, LIKEWISE),
     acl(PUT, "/v1/acl/create", NO_LEGACY, LIKEWISE),

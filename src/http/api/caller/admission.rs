@@ -118,9 +118,10 @@ fn may_reach_records(call: &Call) -> Result<(), Failure> {
     if !call.is_remote() && guards.acl.as_ref().is_none_or(|acl| !acl.mode().is_on) {
         return Err(tokens_disabled());
     }
-    let is_harmless =
-        matches!(call.route, "/v1/acl/token/self" | "/v1/acl/bootstrap" | "/v1/acl/replication")
-            || !call.route.starts_with("/v1/acl/");
+    let is_harmless = matches!(
+        call.route,
+        "/v1/acl/token/self" | "/v1/acl/bootstrap" | "/v1/acl/login" | "/v1/acl/replication"
+    ) || !call.route.starts_with("/v1/acl/");
     if !is_harmless && call.lacks_secret() {
         return Err(forbidden(NEEDS_SECRET));
     }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::filter::{self, Condition, Expression, Operator};
 use base::go_format::{self, quoted};
 use base::limits::{FILTER_PATTERN_BYTES_MAX, FILTER_PATTERNS_MAX};
 use base::model::compile_go_regex;
 
 use super::error::FilterError;
-use super::grammar::{self, Condition, Expression, Operator};
 use crate::call::Call;
 use crate::error::Failure;
 use crate::load::offload;
@@ -70,7 +70,7 @@ impl<T: 'static> Filter<T> {
 
     /// Parses an expression and binds it to these fields.
     pub(super) fn parse(text: &str, fields: Fields<T>) -> Result<Self, FilterError> {
-        let expression = grammar::parse(text)?;
+        let expression = filter::parse(text)?;
         let patterns = patterns(&expression);
         if patterns > FILTER_PATTERNS_MAX {
             let what = format!("{patterns} patterns, more than {FILTER_PATTERNS_MAX}");

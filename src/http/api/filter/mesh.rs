@@ -8,8 +8,8 @@ use super::bind::{
     require_end, text_test,
 };
 use super::error::FilterError;
-use super::grammar::Condition;
 use crate::json::same_name;
+use base::filter::Condition;
 
 /// The fields of an object by name.
 type Fields = &'static [(&'static str, Kind)];

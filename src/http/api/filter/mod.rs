@@ -1,6 +1,6 @@
 //! Selects the records of an answer with `?filter=<expression>`.
 //!
-//! `grammar` parses the expression into a tree. `fields` lists the fields of each type of record.
+//! `base::filter` parses the expression into a tree. `fields` lists the fields of each type of record.
 //! `bind` looks up the expression's selectors in this list, and converts its values to the types of
 //! the fields. The result is a function that tests a record directly, without converting it to JSON
 //! first.
@@ -15,9 +15,7 @@ mod error;
 mod fields;
 #[cfg(feature = "fuzz")]
 pub(super) mod fuzz;
-mod grammar;
 mod mesh;
-mod quote;
 #[cfg(any(test, feature = "fuzz"))]
 mod sample;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use base::limits::{FILTER_BYTES_MAX, FILTER_DEPTH_MAX, FILTER_PATTERNS_MAX};
 use base::model::Instance;
 
 use super::sample::record;
-use super::{Fields, Filter, catalog_service, check, grammar, instance, node, service};
+use super::{Fields, Filter, catalog_service, check, instance, node, service};
 use crate::error::Failure;
 
 fn keeps<T: 'static>(text: &str, fields: Fields<T>, record: &T) -> bool {
@@ -277,10 +277,10 @@ fn no_input_panics() {
 fn expressions_that_are_cut_off_never_panic() {
     let whole =
         r#"not (Node == "é\x41" or ServiceMeta["k"] matches `^\Q[\E$`) and v in ServiceTags"#;
-    assert!(grammar::parse(whole).is_ok());
+    assert!(base::filter::parse(whole).is_ok());
     let cuts = whole.char_indices().map(|(at, _)| whole.get(..at).unwrap());
     // A shortened text is valid if it ends within the last name, after the closing parenthesis, or
     // after the space that follows this parenthesis.
-    let good = cuts.filter(|cut| grammar::parse(cut).is_ok()).count();
+    let good = cuts.filter(|cut| base::filter::parse(cut).is_ok()).count();
     assert_eq!(good, "ServiceTag".len() + 2);
 }

@@ -118,7 +118,9 @@ impl Inner {
             }
             (Some(rights), ..) => Actor::Token(rights),
         };
-        let Some(primary) = self.primary() else { return self.change_tokens(actor, change).await };
+        let Some(primary) = self.primary() else {
+            return self.change_here(sender, actor, change).await;
+        };
         let destination = self.access.tokens.table.read().destination(change, rights.as_deref());
         match destination {
             Destination::Primary => self.change_at_primary(&primary, sender, change).await,
@@ -128,14 +130,26 @@ impl Inner {
                 Ok(self.answered(Told::Invalid(why)))
             }
             Destination::Here => {
-                let answered = self.change_tokens(actor, change).await?;
+                let answered = self.change_here(sender, actor, change).await?;
                 // The change may name a policy that the primary has just got.
                 if matches!(answered.told, Told::Invalid(_)) && self.fetch_policies(&primary).await
                 {
-                    return self.change_tokens(actor, change).await;
+                    return self.change_here(sender, actor, change).await;
                 }
                 Ok(answered)
             }
+        }
+    }
+
+    async fn change_here(
+        self: &Arc<Self>,
+        sender: &Sender,
+        actor: Actor<'_>,
+        change: &Change,
+    ) -> Result<Answered, Unavailable> {
+        match change {
+            Change::Auth(change) => Box::pin(self.change_auth(sender, actor, change.clone())).await,
+            _ => self.change_tokens(actor, change).await,
         }
     }
 

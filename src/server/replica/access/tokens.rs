@@ -48,6 +48,7 @@ pub(in crate::replica) struct Tokens {
     pub(super) turn: Mutex<()>,
     /// It leads back to the replica, so the task that copies owns it.
     pub(super) primary: parking_lot::Mutex<Weak<Primary>>,
+    pub(super) issuers: acl::Issuers,
     changes: Semaphore,
     waits: Semaphore,
 }
@@ -61,6 +62,7 @@ impl Tokens {
             has_first_token: AtomicBool::new(false),
             turn: Mutex::default(),
             primary: parking_lot::Mutex::default(),
+            issuers: acl::Issuers::default(),
             changes: Semaphore::new(ACL_CHANGES_WAITING_MAX),
             waits: Semaphore::new(ACL_WAITS_MAX),
         }
@@ -200,10 +202,8 @@ impl Inner {
         if is_done && !tokens.table.read().is_newly_linked() {
             return Ok(());
         }
-        let first = {
-            let table = tokens.table.read();
-            table.settings().first_token.clone().filter(|_| table.is_on())
-        };
+        // A link must not bring back a first token that was deleted.
+        let first = if is_done { None } else { self.first_token().await? };
         self.change_tokens(Actor::Server, &Change::Prepare(first)).await?;
         tokens.has_first_token.store(self.access.tokens.is_on(), Ordering::Relaxed);
         Ok(())

@@ -15,14 +15,14 @@
 //! `Node == or` compares with the string "or". A value that looks like a selector is only a text:
 //! no field is looked up.
 
-use base::limits::{FILTER_BYTES_MAX, FILTER_DEPTH_MAX};
+use crate::limits::{FILTER_BYTES_MAX, FILTER_DEPTH_MAX};
 
 use super::error::FilterError;
 use super::quote::unquote;
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Expression {
+pub enum Expression {
     /// True if at least one part is true.
     Any(Vec<Self>),
     /// True if all parts are true.
@@ -35,24 +35,24 @@ pub(super) enum Expression {
 
 /// A condition on one field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Condition {
+pub struct Condition {
     /// The path to the field, never empty.
-    pub(super) selector: Vec<String>,
+    pub selector: Vec<String>,
     /// The position of the selector.
-    pub(super) selector_at: usize,
+    pub selector_at: usize,
     /// How the field is compared.
-    pub(super) operator: Operator,
+    pub operator: Operator,
     /// Whether the result is negated.
-    pub(super) negated: bool,
+    pub negated: bool,
     /// The value to compare with, empty for [`Operator::Empty`].
-    pub(super) value: String,
+    pub value: String,
     /// The position of the value.
-    pub(super) value_at: usize,
+    pub value_at: usize,
 }
 
 /// How a field is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operator {
+pub enum Operator {
     /// `==`.
     Equal,
     /// `in`, or `contains` with the operands swapped.
@@ -67,7 +67,11 @@ const OPERATORS: &str = "an operator (==, !=, [not] contains, [not] matches, is 
                          [not] in)";
 
 /// Parses a whole expression.
-pub(super) fn parse(text: &str) -> Result<Expression, FilterError> {
+///
+/// # Errors
+///
+/// If it is invalid, too long or too deep.
+pub fn parse(text: &str) -> Result<Expression, FilterError> {
     if text.len() > FILTER_BYTES_MAX {
         let what = format!("longer than {FILTER_BYTES_MAX} bytes");
         return Err(FilterError::new(FILTER_BYTES_MAX, what));
