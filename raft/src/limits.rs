@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 /// Maximum size of a proposal's payload, in bytes. One frame has room for such a payload and a full
-/// batch.
-pub(crate) const ENTRY_BYTES_MAX: usize = 8 * MIB;
+/// batch. Earlier releases take only 8 MiB, so the application must know the versions of all nodes.
+pub(crate) const ENTRY_BYTES_MAX: usize = 66 * MIB;
+
+/// Maximum size of an agent's request and of a peer's answer, in bytes. A peer's request may carry an entry.
+pub(crate) const CALL_BYTES_MAX: usize = 8 * MIB;
 
 /// Size in bytes at which a replication request, a read from the disk or a batch for the state
 /// machine is complete. The last entry may exceed this size, because an entry is never split.
@@ -14,7 +17,10 @@ pub(crate) const BATCH_BYTES: usize = 2 * MIB;
 pub(crate) const BATCH_ENTRIES: usize = 1024;
 
 /// Maximum size of a frame's body in the peer protocol, in bytes.
-pub(crate) const FRAME_BYTES_MAX: usize = 16 * MIB;
+pub(crate) const FRAME_BYTES_MAX: usize = 72 * MIB;
+
+/// The same for a connection that carries no entries, or whose other end is not known yet.
+pub(crate) const SHORT_FRAME_BYTES_MAX: usize = 16 * MIB;
 
 /// Maximum number of requests that wait for the writer of the log.
 pub(crate) const WAL_QUEUE: usize = 1024;
@@ -72,6 +78,9 @@ pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// Maximum memory for all pending proposals together, in KiB. The value is the number of permits of
 /// a semaphore, so one permit is 1 KiB.
 pub(crate) const PROPOSE_KIB: usize = 64 * 1024;
+
+/// The most that one proposal counts for, so that a larger one fits, and leaves room for small ones.
+pub(crate) const PROPOSAL_KIB_MAX: usize = PROPOSE_KIB * 3 / 4;
 
 /// Maximum time that a proposal waits for a leader that a majority has confirmed.
 pub(crate) const LEADER_GRACE: Duration = Duration::from_secs(1);
@@ -155,7 +164,7 @@ pub(crate) const PING_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(crate) const RECEIPT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum silence of a replication connection. A node of an earlier release sends no receipts, and
-/// an entry of the maximum size takes half of this time at 2 Mbit/s.
+/// its largest entry takes half of this time at 2 Mbit/s.
 pub(crate) const REPLICATION_SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// Idle time after which the system probes whether a connection still works, and the pause between
@@ -199,9 +208,9 @@ pub(crate) const RECOVERY_ENTRIES: u64 = 1_000_000_000;
 const MIB: usize = 1024 * 1024;
 
 const _: () = assert!(ENTRY_BYTES_MAX + BATCH_BYTES + BATCH_ENTRIES * 64 < FRAME_BYTES_MAX);
-const _: () = assert!(SNAPSHOT_CHUNK < FRAME_BYTES_MAX);
-const _: () = assert!(LONG_ANSWER < FRAME_BYTES_MAX);
+const _: () = assert!(SNAPSHOT_CHUNK < SHORT_FRAME_BYTES_MAX);
+const _: () = assert!(LONG_ANSWER < SHORT_FRAME_BYTES_MAX);
 const _: () = assert!(ANSWER_BYTES_MAX / 1024 <= ANSWERS_KIB);
 const _: () = assert!(PREWRITE_MARGIN < PREWRITE_BYTES);
-const _: () = assert!(ENTRY_BYTES_MAX / 1024 < PROPOSE_KIB);
+const _: () = assert!(CALL_BYTES_MAX < SHORT_FRAME_BYTES_MAX);
 const _: () = assert!(SEGMENT_BYTES_MAX + GROUP_BYTES as u64 + PREWRITE_BYTES < u32::MAX as u64);

@@ -17,6 +17,10 @@ const CODEC_BYTES_MAX: usize = 16 << 20;
 /// for a small number, so this is four times the maximum length of an answer.
 const ANSWER_DECODED_MAX: usize = 1 << 30;
 
+/// The length above which an entry of the log gets the memory of an answer, in bytes. Earlier releases have no
+/// longer entries, and all releases must agree on whether a shorter one can be decoded.
+const SHORT_ENTRY_BYTES_MAX: usize = 8 << 20;
+
 /// Version of the encoding; the first byte of everything encoded here.
 const VERSION: u8 = 1;
 
@@ -106,6 +110,15 @@ pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> 
 /// Like [`decode`].
 pub fn decode_answer<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> {
     decode_within::<T, ANSWER_DECODED_MAX>(bytes)
+}
+
+/// Like [`decode`], for an entry of the log or a part of one, which may be longer than 16 MiB.
+///
+/// # Errors
+///
+/// Like [`decode`].
+pub fn decode_entry<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> {
+    if bytes.len() > SHORT_ENTRY_BYTES_MAX { decode_answer(bytes) } else { decode(bytes) }
 }
 
 /// Decodes with a memory limit of `LIMIT` bytes.

@@ -553,7 +553,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Compacts the revisions that are older than this. 0s leaves compaction to the clients."),
     used("etcd.history_revisions", COUNT, "0")
         .help("Compacts all but so many revisions. 0 leaves compaction to the clients."),
-    used("etcd.max_request_bytes", Number(1, 3584 * 1024), "1572864")
+    used("etcd.max_request_bytes", Number(1, 64 << 20), "1572864")
         .help("Limits the size of a write."),
     used("etcd.max_txn_ops", Number(1, 1 << 20), "128")
         .help("Limits the comparisons of a transaction, and the operations of each branch."),
@@ -606,7 +606,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Refuses writes beyond the hard limits in /zookeeper/quota. Give all servers the same value."),
     used("zookeeper.container_delay", Duration, "1m")
         .help("Sets how long a container node stays after its last child is gone."),
-    used("zookeeper.max_request_bytes", Number(1024, 3 << 20), "1048575")
+    used("zookeeper.max_request_bytes", Number(1024, 64 << 20), "1048575")
         .help("Limits the size of a request, like jute.maxbuffer."),
     used("zookeeper.max_connections", Number(1, 1 << 24), "50000")
         .help("Limits the connections of ZooKeeper's clients to this server."),

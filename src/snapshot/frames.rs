@@ -5,7 +5,7 @@ use std::io::{self, Cursor, Read};
 use bytes::{Buf as _, Bytes};
 
 /// Maximum length of a frame in bytes. A longer one would not fit into the log.
-const FRAME_BYTES_MAX: usize = 16 << 20;
+const FRAME_BYTES_MAX: usize = base::limits::SPACE_COMMAND_BYTES_MAX;
 
 /// Reads the next frame.
 pub(super) fn read_frame(content: &mut impl Read) -> io::Result<Bytes> {

@@ -18,23 +18,28 @@ pub(crate) fn with_public_part(
     key: &PrivateKeyDer<'_>,
     certificate: &[u8],
 ) -> Option<PrivateKeyDer<'static>> {
-    let sec1 = match key {
-        PrivateKeyDer::Sec1(_) => key.secret_der(),
-        PrivateKeyDer::Pkcs8(_) => field(key.secret_der(), 2)?,
-        _ => return None,
-    };
     let certificate = parse(certificate)?;
     let bits = [&[0][..], &certificate.public_key().subject_public_key.data[..]].concat();
     let fields = [
         encode(INTEGER, &[1])?,
-        encode(OCTET_STRING, field(sec1, 1)?)?,
+        encode(OCTET_STRING, secret(key)?)?,
         encode(PUBLIC_KEY, &encode(BIT_STRING, &bits)?)?,
     ];
     Some(PrivateKeyDer::Sec1(encode(SEQUENCE, &fields.concat())?.into()))
 }
 
+/// The secret number of a key.
+pub(crate) fn secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
+    let sec1 = match key {
+        PrivateKeyDer::Sec1(_) => key.secret_der(),
+        PrivateKeyDer::Pkcs8(_) => field(key.secret_der(), 2)?,
+        _ => return None,
+    };
+    field(sec1, 1)
+}
+
 /// The content of one field of a sequence in DER.
-fn field(sequence: &[u8], index: usize) -> Option<&[u8]> {
+pub(crate) fn field(sequence: &[u8], index: usize) -> Option<&[u8]> {
     let mut rest = Any::from_der(sequence).ok()?.1.data;
     for _ in 0..index {
         rest = Any::from_der(rest).ok()?.0;

@@ -14,6 +14,7 @@ use rustls::sign::CertifiedKey;
 use x509_parser::certificate::X509Certificate;
 
 use super::ec_key::with_public_part;
+use super::ecdsa::p521_key;
 use super::protocol::{FileRole, Usage};
 use super::settings::Settings;
 
@@ -35,9 +36,9 @@ pub enum TlsError {
     /// A file has no key.
     #[error("{} has no private key in PEM, or one that needs a password", .0.display())]
     NoKey(PathBuf),
-    /// A key is of a kind that ring lacks.
+    /// A key is of an unsupported kind.
     #[error(
-        "the key in {} is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
+        "the key in {} is not supported: use RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519",
         .0.display()
     )]
     UnsupportedKey(PathBuf),
@@ -111,7 +112,8 @@ pub(crate) fn pair(
     let key = PrivateKeyDer::from_pem_slice(&pem).ok();
     let key = key.ok_or_else(|| TlsError::NoKey(key_file.to_owned()))?;
     let completed = || any_supported_type(&with_public_part(&key, chain.first()?)?).ok();
-    let key = any_supported_type(&key).ok().or_else(completed);
+    let key =
+        any_supported_type(&key).ok().or_else(completed).or_else(|| p521_key(&key, chain.first()?));
     let key = key.ok_or_else(|| TlsError::UnsupportedKey(key_file.to_owned()))?;
     // The comparison of rustls would refuse a certificate of X.509 version 1.
     let both = chain.first().and_then(|own| parse(own)).zip(key.public_key());

@@ -8,6 +8,7 @@
 //! | `settings`, `files`, `ec_key` | the options of one protocol; reading certificates and keys |
 //! | `credentials` | the certificates in use, their reload, and warnings before they expire |
 //! | `trust`, `admission`, `client` | whether a peer's certificate counts; the settings of a client |
+//! | `ecdsa` | the curve and the hash that ring lacks |
 //! | `protocol` | what differs between protocols, such as the formats of their files |
 //! | `signature` | proves a certificate outside of a handshake |
 //! | `explain` | the cause of a failed handshake in plain words, and its rate-limited log |
@@ -19,6 +20,7 @@ mod admission;
 mod client;
 mod credentials;
 mod ec_key;
+mod ecdsa;
 mod explain;
 mod files;
 pub mod issue;

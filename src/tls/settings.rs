@@ -7,6 +7,8 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
+use super::ecdsa::ALGORITHMS;
+
 static FROM_1_2: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
 static ONLY_1_2: [&SupportedProtocolVersion; 1] = [&TLS12];
 static FROM_1_3: [&SupportedProtocolVersion; 1] = [&TLS13];
@@ -121,6 +123,7 @@ impl Settings {
 
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         let mut provider = ring::default_provider();
+        provider.signature_verification_algorithms = *ALGORITHMS;
         if let Some(CipherSuites { offered, .. }) = &self.cipher_suites {
             provider
                 .cipher_suites

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use base::time;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error};
 
+use super::ecdsa::ALGORITHMS;
 use super::files::parse;
 use super::trust::Servers;
 
@@ -25,8 +25,7 @@ pub struct Signature {
 
 impl Signature {
     pub(crate) fn new(pair: &CertifiedKey, text: &[u8]) -> Option<Self> {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        let signer = pair.key.choose_scheme(&algorithms.supported_schemes())?;
+        let signer = pair.key.choose_scheme(&ALGORITHMS.supported_schemes())?;
         let bytes = signer.sign(text).ok()?;
         Some(Self { chain: pair.cert.clone(), scheme: signer.scheme().into(), bytes })
     }
@@ -38,7 +37,7 @@ impl Signature {
         servers.verify_server_cert(own, chain, &dialled, &[], now)?;
         let parsed = parse(own).ok_or(CertificateError::BadEncoding)?;
         let key = &parsed.public_key().subject_public_key.data;
-        let known = ring::default_provider().signature_verification_algorithms.mapping;
+        let known = ALGORITHMS.mapping;
         let of_scheme = known.iter().filter(|(scheme, _)| u16::from(*scheme) == self.scheme);
         let mut algorithms = of_scheme.flat_map(|(_, algorithms)| algorithms.iter());
         if algorithms.any(|algorithm| algorithm.verify_signature(key, text, &self.bytes).is_ok()) {

@@ -2,7 +2,8 @@
 //!
 //! webpki decides, with two additions, because Go accepts them and people have such files: a certificate
 //! that is itself among the trusted ones (`openssl req -x509`), and one that a trusted authority has signed
-//! directly, with X.509 version 1 (`openssl x509 -req`) or marked as an authority (`openssl req -x509 -CA`).
+//! directly, with X.509 version 1 (`openssl x509 -req`), marked as an authority (`openssl req -x509 -CA`), or
+//! with `anyExtendedKeyUsage`. Likewise, a name may match a wildcard below a single label, such as `*.etcd`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use base::time;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -20,12 +21,15 @@ use rustls::{
     SignatureScheme,
 };
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::x509::X509Version;
 
 use super::admission::Admission;
 use super::client::Expect;
+use super::ecdsa::{ALGORITHMS, is_signed_by};
 use super::files::parse;
+use super::settings::Settings;
 
 type Signed = Result<HandshakeSignatureValid, Error>;
 
@@ -60,7 +64,22 @@ pub(crate) fn validity(certificate: &X509Certificate<'_>) -> (u64, u64) {
 
 fn check_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let parsed = ParsedCertificate::try_from(certificate).ok();
-    verify_server_name(&parsed.ok_or(CertificateError::NotValidForName)?, name)
+    let strict = verify_server_name(&parsed.ok_or(CertificateError::NotValidForName)?, name);
+    strict.or_else(|error| if has_wildcard_for(certificate, name) { Ok(()) } else { Err(error) })
+}
+
+/// As in Go, a star stands for exactly the first label. webpki requires two more labels after it.
+fn has_wildcard_for(certificate: &[u8], name: &ServerName<'_>) -> bool {
+    let ServerName::DnsName(name) = name else { return false };
+    let Some((_, parent)) = name.as_ref().trim_end_matches('.').split_once('.') else {
+        return false;
+    };
+    let Some(parsed) = parse(certificate) else { return false };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
+    let wildcard = format!("*.{parent}");
+    names.value.general_names.iter().any(
+        |name| matches!(name, GeneralName::DNSName(name) if name.eq_ignore_ascii_case(&wildcard)),
+    )
 }
 
 fn version_1(certificate: &[u8]) -> Option<X509Certificate<'_>> {
@@ -76,6 +95,10 @@ fn has_any_purpose(certificate: &X509Certificate<'_>) -> bool {
     usage.is_ok_and(|usage| usage.is_none_or(|it| it.value.client_auth && it.value.server_auth))
 }
 
+fn names_any_purpose(certificate: &X509Certificate<'_>) -> bool {
+    matches!(certificate.extended_key_usage(), Ok(Some(usage)) if usage.value.any)
+}
+
 impl Trust {
     pub(crate) fn new(
         certificates: Vec<CertificateDer<'static>>,
@@ -85,7 +108,7 @@ impl Trust {
         // webpki would let any trusted certificate sign others.
         let signers = certificates.iter().filter(|it| parse(it).is_some_and(|it| may_sign(&it)));
         roots.add_parsable_certificates(signers.cloned());
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = *ALGORITHMS;
         Arc::new(Self { certificates, roots: Arc::new(roots), admission, algorithms })
     }
 
@@ -95,7 +118,9 @@ impl Trust {
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
             let algorithm = &parsed.signature_algorithm.algorithm;
             let is_weak = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm);
-            if !may_sign(&parsed) || !has_any_purpose(&parsed) || is_weak {
+            let is_excused = (may_sign(&parsed) && has_any_purpose(&parsed))
+                || (names_any_purpose(&parsed) && ParsedCertificate::try_from(own).is_ok());
+            if !is_excused || is_weak {
                 let is_self_signed = parsed.subject().as_raw() == parsed.issuer().as_raw();
                 return Err(if is_self_signed {
                     CertificateError::UnknownIssuer.into()
@@ -105,12 +130,17 @@ impl Trust {
             }
             let has_signed = |issuer: X509Certificate<'_>| {
                 may_sign(&issuer)
-                    && (!parsed.is_ca() || issuer.name_constraints().is_ok_and(|it| it.is_none()))
+                    && (parsed.version() == X509Version::V1
+                        || issuer.name_constraints().is_ok_and(|it| it.is_none()))
                     && issuer.subject().as_raw() == parsed.issuer().as_raw()
-                    && parsed.verify_signature(Some(issuer.public_key())).is_ok()
+                    && is_signed_by(own, &issuer)
             };
             if !self.certificates.iter().filter_map(|it| parse(it)).any(has_signed) {
-                return Err(CertificateError::UnknownIssuer.into());
+                return Err(if may_sign(&parsed) {
+                    CertificateError::UnknownIssuer.into()
+                } else {
+                    error
+                });
             }
         }
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
@@ -161,7 +191,7 @@ pub(crate) struct Clients {
 impl Clients {
     /// `None` if no certificate is trusted.
     pub(crate) fn new(trust: &Arc<Trust>, is_mandatory: bool) -> Option<Self> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Settings::default().provider();
         let strict =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider);
         let clients = Self {
@@ -284,5 +314,28 @@ impl ServerCertVerifier for Servers {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_one_label() {
+        for (pattern, host, expected) in [
+            ("*.etcd", "etcd-1.etcd", true),
+            ("*.Etcd", "a.etcD.", true),
+            ("*.etcd", "etcd", false),
+            ("*.etcd", "a.b.etcd", false),
+            ("*.etcd", "a.etcd.test", false),
+            ("a*.etcd", "ab.etcd", false),
+            ("*.0.0.1", "127.0.0.1", false),
+            ("*", "etcd", false),
+        ] {
+            let made = rcgen::generate_simple_self_signed([pattern.to_owned()]).unwrap();
+            let found = is_valid_for(made.cert.der(), &host.try_into().unwrap());
+            assert_eq!(found, expected, "{pattern} for {host}");
+        }
     }
 }

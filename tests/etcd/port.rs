@@ -108,7 +108,7 @@ async fn the_gateway_answers_streams_both_ways_and_refuses_foreign_pages() {
         (404, json!({"error": text, "code": 5, "message": text}))
     );
     assert_eq!(endpoint.http().get("/v3/kv/range").await.status, 405);
-    assert_eq!(endpoint.http().get("/version").await.json()["etcdserver"], "3.5.16");
+    assert_eq!(endpoint.http().get("/version").await.json()["etcdserver"], "3.5.27");
     for (origin, want) in [("good", "Allow-Origin: http://good.test"), ("other", "403 Forbidden")] {
         let head = format!(
             "GET /version HTTP/1.0\r\nHost: localhost\r\nOrigin: http://{origin}.test\r\n\r\n"

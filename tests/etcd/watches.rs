@@ -94,7 +94,6 @@ async fn options_and_ids(channel: &Channel) -> Vec<WatchResponse> {
     channel.kv().delete_range(all).await.expect("the keys are deleted");
     seen.extend(stream.take(3).await);
     seen.extend(stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}), 1).await);
-    seen.extend(stream.ask(create(from(-2)), 2).await);
     channel
         .kv()
         .compact(CompactionRequest { revision: 6, physical: true })
@@ -103,7 +102,7 @@ async fn options_and_ids(channel: &Channel) -> Vec<WatchResponse> {
     seen.extend(stream.ask(create(from(5)), 2).await);
     seen.extend(stream.ask(create(WatchCreateRequest { prev_kv: true, ..from(6) }), 2).await);
     stream.send(cancel(99));
-    for id in [6, 0, 2] {
+    for id in [5, 0, 2] {
         seen.extend(stream.ask(cancel(id), 1).await);
     }
     stream.requests.close_channel();
@@ -225,4 +224,14 @@ async fn etcdctl_watches_only_what_its_user_may_read() {
         anonymous.next().await.cancel_reason,
         "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
     );
+}
+
+/// Source: etcd 3.5.24, which is later than the real etcd of these tests.
+#[tokio::test]
+async fn a_negative_revision_is_refused() {
+    let server = one_server(&[]).await;
+    let channel = Endpoint::of(&server).connect().await;
+    let refusal = Stream::open(&channel, from(-1)).await.next().await;
+    assert_eq!((refusal.watch_id, refusal.created, refusal.canceled), (-1, true, true));
+    assert_eq!(refusal.cancel_reason, "etcdserver: mvcc: required revision has been compacted");
 }

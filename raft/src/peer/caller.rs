@@ -18,7 +18,7 @@ use super::control::{self, ControlOptions, Request};
 use super::frame::Kind;
 use super::messages::{Hello, PROTOCOL, Purpose};
 use crate::error::CallError;
-use crate::limits::{AGENT_IDLE, AGENT_PENDING, AGENT_QUEUE, AGENT_SERVERS_MAX};
+use crate::limits::{AGENT_IDLE, AGENT_PENDING, AGENT_QUEUE, AGENT_SERVERS_MAX, CALL_BYTES_MAX};
 use crate::options::NodeId;
 
 /// The options of a [`Caller`]. Nodes check `cluster` on every connection.
@@ -98,6 +98,7 @@ impl Caller {
         request: Bytes,
         limit: Duration,
     ) -> Result<Bytes, CallError> {
+        control::check_length(&request, CALL_BYTES_MAX)?;
         let (queued, answer, _cancel) = Request::cancellable(Kind::Call, request);
         control::ask(&self.server(to, address), (queued, answer), address, limit).await
     }
@@ -115,6 +116,7 @@ impl Caller {
         request: Bytes,
         limit: Duration,
     ) -> Result<Bytes, CallError> {
+        control::check_length(&request, CALL_BYTES_MAX)?;
         let (queued, answer, _cancel) = Request::cancellable(Kind::Call, request);
         control::ask(&self.server(to, address), (queued.patient(true), answer), address, limit)
             .await

@@ -18,7 +18,7 @@ use super::frame::{self, Frame, Kind, Reader, malformed};
 use super::listener::{self, Incoming};
 use super::messages::{Hello, PROTOCOL};
 use crate::codec;
-use crate::limits::{CONNECT_WAIT, CONNECT_WAIT_MAX, RECEIPT_INTERVAL};
+use crate::limits::{CONNECT_WAIT, CONNECT_WAIT_MAX, RECEIPT_INTERVAL, SHORT_FRAME_BYTES_MAX};
 
 /// When this many bytes wait to be sent, no further requests are accepted.
 const OUT_BYTES: usize = 4 * 1024 * 1024;
@@ -173,10 +173,13 @@ impl Connection {
 /// Sends some bytes of `out`. Cancel safe: bytes stay in `out` until the writer has reported them
 /// as written.
 pub(super) async fn send(writer: &mut WriteHalf, out: &mut BytesMut) -> io::Result<()> {
-    match writer.write_buf(out).await? {
-        0 => Err(io::Error::from(io::ErrorKind::WriteZero)),
-        _ => Ok(()),
+    if writer.write_buf(out).await? == 0 {
+        return Err(io::Error::from(io::ErrorKind::WriteZero));
     }
+    if out.is_empty() && out.try_reclaim(SHORT_FRAME_BYTES_MAX) {
+        *out = BytesMut::new(); // frees the memory of a large entry
+    }
+    Ok(())
 }
 
 /// The reason in a frame that refuses a request.

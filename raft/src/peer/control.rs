@@ -66,6 +66,14 @@ impl Request {
     }
 }
 
+/// Refuses a request for which the other side would close the connection.
+pub(super) fn check_length(request: &[u8], most: usize) -> Result<(), CallError> {
+    if request.len() > most {
+        return Err(CallError::NotSent(format!("{} bytes, more than {most}", request.len())));
+    }
+    Ok(())
+}
+
 /// Puts a request for the node `to` into the queue of its connection, and waits for the answer.
 pub(super) async fn ask(
     queue: &mpsc::Sender<Request>,
@@ -73,10 +81,7 @@ pub(super) async fn ask(
     to: impl Display,
     limit: Duration,
 ) -> Result<Bytes, CallError> {
-    if request.kind == Kind::Call && request.body.len() > ENTRY_BYTES_MAX {
-        let what = format!("{} bytes, more than {ENTRY_BYTES_MAX}", request.body.len());
-        return Err(CallError::NotSent(what));
-    }
+    check_length(&request.body, ENTRY_BYTES_MAX)?;
     queue.try_send(request).map_err(|error| {
         CallError::NotSent(match error {
             TrySendError::Full(_) => format!("too many requests wait for {to}"),

@@ -11,7 +11,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::limits::FRAME_BYTES_MAX;
+use crate::limits::{FRAME_BYTES_MAX, SHORT_FRAME_BYTES_MAX};
 
 /// Bytes before a frame's body.
 const HEAD_BYTES: usize = 13;
@@ -126,11 +126,22 @@ pub(super) struct Reader<R> {
     buffer: BytesMut,
     /// How many bytes to read next.
     room: usize,
+    body_bytes_max: usize,
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
     pub(super) fn new(io: R) -> Reader<R> {
-        Reader { io, buffer: BytesMut::new(), room: READ_BYTES_FIRST }
+        Reader {
+            io,
+            buffer: BytesMut::new(),
+            room: READ_BYTES_FIRST,
+            body_bytes_max: SHORT_FRAME_BYTES_MAX,
+        }
+    }
+
+    /// Accepts frames with the largest entries from here on.
+    pub(super) fn accept_entries(&mut self) {
+        self.body_bytes_max = FRAME_BYTES_MAX;
     }
 
     /// The bytes that were read ahead, and the source of all further ones.
@@ -165,8 +176,9 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     fn take(&mut self) -> io::Result<Option<Frame>> {
         let Some(length) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-        if length > FRAME_BYTES_MAX {
-            return Err(malformed(format!("frame of {length} bytes, more than {FRAME_BYTES_MAX}")));
+        let most = self.body_bytes_max;
+        if length > most {
+            return Err(malformed(format!("frame of {length} bytes, more than {most}")));
         }
         let covered = length.saturating_add(HEAD_BYTES);
         let whole = covered.saturating_add(TAIL_BYTES);
@@ -178,6 +190,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             return Ok(None);
         }
         let mut frame = self.buffer.split_to(whole).freeze();
+        if length > SHORT_FRAME_BYTES_MAX {
+            // The buffer would keep the memory of this frame as long as the connection lasts.
+            self.buffer = BytesMut::from(&*self.buffer);
+        }
         let crc = crc32c::crc32c(frame.get(4..covered).unwrap_or_default());
         frame.advance(4);
         let (code, seq) = (frame.get_u8(), frame.get_u64_le());
@@ -203,6 +219,18 @@ mod tests {
 
     async fn read(bytes: &[u8]) -> io::Result<Frame> {
         Reader::new(bytes).next().await
+    }
+
+    #[tokio::test]
+    async fn only_a_connection_for_entries_accepts_a_long_frame() {
+        let mut out = BytesMut::new();
+        put(&mut out, Kind::Call, 1, &vec![0; SHORT_FRAME_BYTES_MAX + 1]);
+        put(&mut out, Kind::Ping, 2, b"");
+        assert_eq!(read(&out).await.unwrap_err().kind(), io::ErrorKind::InvalidData);
+        let mut reader = Reader::new(&out[..]);
+        reader.accept_entries();
+        assert_eq!(reader.next().await.unwrap().seq, 1);
+        assert_eq!(reader.next().await.unwrap().seq, 2);
     }
 
     #[tokio::test]

@@ -16,6 +16,11 @@ pub const TXN_OPS_MAX: usize = 128;
 pub const BACKUP_PART_BYTES: usize = 1024 * 1024;
 /// Maximum length of an encoded command, in bytes.
 pub const COMMAND_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The highest limit for a request to etcd's or ZooKeeper's API, in bytes. Charts ask for up to 50 million.
+pub const SPACE_REQUEST_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum length of a command for their keyspaces, in bytes, once all servers have
+/// [`Feature::LargeEntries`](crate::model::Feature::LargeEntries). It must fit an entry of Raft's log.
+pub const SPACE_COMMAND_BYTES_MAX: usize = SPACE_REQUEST_BYTES_MAX + 1024 * 1024;
 /// Maximum number of pairs in a service's or node's metadata. Source: Consul, service `Meta`.
 pub const META_PAIRS_MAX: usize = 64;
 /// Maximum length of the key of a metadata pair, in bytes. Source: Consul, service `Meta`.

@@ -15,8 +15,9 @@ use crate::rpc::{self, Calls};
 use crate::watch::Hub;
 use crate::{Cluster, Settings, kv, lease};
 
-/// The version of etcd whose behaviour this API has. Kubernetes chooses features by it.
-pub const VERSION: &str = "3.5.16";
+/// The version of etcd whose behaviour this API has. Kubernetes chooses features by it, and `kubeadm` requires
+/// 3.5.24. From 3.5.28 on, etcd refuses more calls of anonymous clients, such as those for leases.
+pub const VERSION: &str = "3.5.27";
 
 /// What the API is served from.
 pub struct Backends {

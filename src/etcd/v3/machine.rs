@@ -74,7 +74,7 @@ impl Machine for Keyspace {
         now: ClusterTime,
         changes: &mut Vec<RowChange>,
     ) -> Bytes {
-        let result = match codec::decode(operation) {
+        let result = match codec::decode_entry(operation) {
             Ok(operation) => self.execute(operation, now, changes),
             Err(_) => Err(Error::NotCapable),
         };

@@ -1,8 +1,12 @@
-//! Overwrites the `:authority` of etcd's Go clients before `h2` reads it.
+//! Overwrites the `:authority` of etcd's clients before `h2` reads it.
 //!
 //! The client of etcd 3.4 sends a whole URL there, or the path of a Unix socket. etcd ignores the field,
 //! but `h2` resets such a stream, and has no option against that. So once a connection has called one of
 //! etcd's gRPC services, the bytes of each authority become letters.
+//!
+//! gRPC's C library sends the whole list of its endpoints there. Unlike clients of HTTP, it spells out the
+//! name of the field instead of using its index. Such an authority becomes letters too, whatever the path is,
+//! because older versions send the path after it.
 //!
 //! This needs no buffer and no decoder of HPACK (RFC 7541). Go begins each block of headers with the
 //! method, the scheme, the path and the authority, and a block of another form stays as it is. The
@@ -15,6 +19,8 @@ pub(super) const HEADERS: u8 = 1;
 const OTHER_DATA: u8 = 0x28;
 /// The first bytes of `/etcdserverpb` in HPACK's Huffman code.
 pub(super) const SERVICE_PREFIX: &[u8] = &[0x60, 0xa9, 0x24, 0x88, 0x2d, 0x9d, 0xcb, 0x65, 0x71];
+/// The name as gRPC's C library sends it, without that code.
+pub(super) const SPELLED_NAME: &[u8] = b":authority";
 /// The letter `X` in that code.
 pub(super) const HUFFMAN_X: u8 = 0xfc;
 /// The high bit of a byte marks an index, a Huffman code, or a number that continues.
@@ -37,20 +43,29 @@ enum Expected {
     Other,
     Field,
     RestOfNumber,
-    Length {
-        is_path: bool,
-    },
+    Length(Role),
     RestOfLength(Text, u8),
     Text(Text),
 }
 
-/// The value of `:path` or `:authority`.
+/// What a text in a block of headers is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Name,
+    Path,
+    /// An authority that becomes letters.
+    Overwritten,
+    /// Any other value.
+    Kept,
+}
+
+/// The name or the value of a field.
 #[derive(Clone, Copy)]
 struct Text {
-    is_path: bool,
+    role: Role,
     is_huffman: bool,
     remaining: usize,
-    /// The part of [`SERVICE_PREFIX`] that has yet to come. `None` after a different byte.
+    /// The part of [`SERVICE_PREFIX`] or [`SPELLED_NAME`] that has yet to come. `None` after a different byte.
     prefix: Option<&'static [u8]>,
 }
 
@@ -97,15 +112,15 @@ impl AuthorityRewriter {
     fn read_field(&mut self, byte: &mut u8) -> Expected {
         let (is_marked, number) = (*byte & HIGH_BIT != 0, usize::from(*byte & !HIGH_BIT));
         let text = match self.expected {
-            Expected::Field => return begin_field(*byte),
+            Expected::Field => return begin_field(*byte, self.calls_etcd),
             Expected::RestOfNumber if is_marked => return Expected::RestOfNumber,
             Expected::RestOfNumber => return Expected::Field,
-            Expected::Length { is_path } => {
+            Expected::Length(role) => {
                 let text = Text {
-                    is_path,
+                    role,
                     is_huffman: is_marked,
                     remaining: number,
-                    prefix: Some(SERVICE_PREFIX),
+                    prefix: Some(if role == Role::Name { SPELLED_NAME } else { SERVICE_PREFIX }),
                 };
                 if number == 0x7f {
                     return Expected::RestOfLength(text, 0);
@@ -120,28 +135,35 @@ impl AuthorityRewriter {
                 text
             }
             Expected::Text(mut text) => {
-                if text.is_path {
-                    text.prefix = text.prefix.and_then(|prefix| prefix.strip_prefix(&[*byte]));
+                text.prefix = text.prefix.and_then(|prefix| prefix.strip_prefix(&[*byte]));
+                if text.role == Role::Path {
                     self.calls_etcd |= text.prefix.is_some_and(<[u8]>::is_empty);
-                } else if self.calls_etcd {
+                } else if text.role == Role::Overwritten {
                     *byte = if text.is_huffman { HUFFMAN_X } else { b'X' };
                 }
                 Text { remaining: text.remaining - 1, ..text }
             }
             Expected::Other | Expected::RestOfLength(..) => return Expected::Other,
         };
-        if text.remaining == 0 { Expected::Field } else { Expected::Text(text) }
+        match text {
+            Text { remaining: 1.., .. } => Expected::Text(text),
+            Text { role: Role::Name, prefix: Some([]), .. } => Expected::Length(Role::Overwritten),
+            Text { role: Role::Name, .. } => Expected::Length(Role::Kept),
+            _ => Expected::Field,
+        }
     }
 }
 
-fn begin_field(byte: u8) -> Expected {
+fn begin_field(byte: u8, calls_etcd: bool) -> Expected {
     match byte {
         // A new size of the table, or an index into it.
         0x3f | 0xff => Expected::RestOfNumber,
         0x20..=0x3e | 0x80..=0xfe => Expected::Field,
         // A new value for an entry of the static table.
-        0x41 => Expected::Length { is_path: false },
-        0x44 | 0x45 => Expected::Length { is_path: true },
+        0x41 => Expected::Length(if calls_etcd { Role::Overwritten } else { Role::Kept }),
+        0x44 | 0x45 => Expected::Length(Role::Path),
+        // A field whose name is spelled out.
+        0x00 | 0x10 | 0x40 => Expected::Length(Role::Name),
         _ => Expected::Other,
     }
 }
@@ -172,6 +194,19 @@ mod tests {
             frame(HEADERS, &[&[0x83, 0xff, 0x41, 0x41, 0xff, 3], &[huffman; 130], &[0xbe]]),
         ]
         .concat()
+    }
+
+    #[test]
+    fn a_list_of_endpoints_becomes_letters() {
+        let request = |authority: &[u8]| {
+            let before = b"@\x05:path\x13/v3lockpb.Lock/Lock@\x0a:authority\x07";
+            let after =
+                b"\x83\x86@\x0b:authority2\x01a\0\x05token\x0a:authority@\x02te\x08trailers";
+            [vec![b'P'; PREFACE_BYTES], frame(HEADERS, &[before, authority, after])].concat()
+        };
+        let mut bytes = request(b"a:1,b:2");
+        AuthorityRewriter::new().rewrite(&mut bytes);
+        assert_eq!(bytes, request(b"XXXXXXX"));
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use base::fuzz::{Input, Target};
 
-use super::authority::{AuthorityRewriter, HEADERS, HUFFMAN_X, PREFACE_BYTES, SERVICE_PREFIX};
+use super::authority::{
+    AuthorityRewriter, HEADERS, HUFFMAN_X, PREFACE_BYTES, SERVICE_PREFIX, SPELLED_NAME,
+};
 
 /// Rewrites the frames of a connection. The first byte of an input chooses the size of the reads.
 pub const TARGET: Target = Target {
@@ -33,7 +35,9 @@ fn check(bytes: &[u8]) {
         let &[high, middle, low, kind, ..] = head else { return };
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         let payload = before.take(length);
-        names_etcd |= payload.windows(SERVICE_PREFIX.len()).any(|part| part == SERVICE_PREFIX);
+        for sign in [SERVICE_PREFIX, SPELLED_NAME] {
+            names_etcd |= payload.windows(sign.len()).any(|part| part == sign);
+        }
         for (old, new) in payload.iter().zip(after.take(length)) {
             let is_allowed = names_etcd && kind == HEADERS && [b'X', HUFFMAN_X].contains(new);
             assert!(old == new || is_allowed, "only headers of etcd's clients become letters");

@@ -17,7 +17,7 @@ use super::options::Security;
 use crate::member::{create_private, resolve};
 
 /// With auto-tls, names the certificate in `folder`, and makes it if there is no valid one. etcd's own
-/// files are of no use, because rustls lacks their curve, P-521.
+/// files are not used, because members of earlier releases lack their curve, P-521.
 pub(super) fn sign_own(
     security: &mut Security,
     folder: &Path,

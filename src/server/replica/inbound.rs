@@ -60,7 +60,7 @@ impl Inbound for RequestHandler {
     fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let inner = self.inner.get().map(Arc::clone);
         async move {
-            let response = match (inner, codec::decode::<LeaderRequest>(&request)) {
+            let response = match (inner, codec::decode_entry::<LeaderRequest>(&request)) {
                 (Some(inner), Ok(request)) => inner.answer_as_leader(request).await,
                 (None, _) => LeaderResponse::NotLeader,
                 (_, Err(error)) => {

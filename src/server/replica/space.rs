@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use zookeeper_tree::limits::SESSION_SLACK_MS;
 use zookeeper_tree::{Operation, Tree};
 
+use super::gate::is_large;
 use super::handle::{Inner, Replica};
 use super::leader::{ROUND, propose};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
@@ -65,11 +66,12 @@ impl Admission {
 
     /// A burst waits instead of failing, because etcd's clients don't repeat a write.
     async fn admit(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let count = u32::try_from(bytes.div_ceil(PERMIT_BYTES).min(self.capacity)).ok()?;
+        let weight = bytes.div_ceil(PERMIT_BYTES);
+        let count = u32::try_from(weight.min(self.capacity)).ok()?;
         if let Ok(permit) = self.permits.try_acquire_many(count) {
             return Some(permit);
         }
-        let _waiting = self.waiting.try_acquire_many(count).ok()?;
+        let _waiting = self.waiting.try_acquire_many(weight.try_into().ok()?).ok()?;
         tokio::time::timeout(limits::WRITE_TIMEOUT, self.permits.acquire_many(count))
             .await
             .ok()?
@@ -180,7 +182,15 @@ impl<M: Machine> SpaceHandle<M> {
     }
 
     fn encode(operation: SpaceOperation) -> Bytes {
-        codec::to_bytes(&Command::Space { space: M::SPACE, version: M::VERSION, operation })
+        let encode = |version, operation| {
+            codec::to_bytes(&Command::Space { space: M::SPACE, version, operation })
+        };
+        let command = encode(M::VERSION, operation.clone());
+        if is_large(M::SPACE, &command) {
+            encode(M::VERSION | Spaces::LARGE, operation)
+        } else {
+            command
+        }
     }
 
     async fn send_now(&self, command: Bytes) -> Result<Result<Bytes, SpaceRefusal>, Unavailable> {

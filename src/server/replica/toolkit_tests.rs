@@ -7,6 +7,7 @@ use base::model::{
     Answer, Backup, Command, Consistency, Feature, Index, Member, Node, Query, RESERVED_PREFIX,
     ReadOptions, Registration, Unavailable, VERSION_TAG,
 };
+use base::space::Replicated as _;
 use client::{
     Backend, Change, Client, Collection, Lease, LeaseError, LeaseOptions, Operation, Outcome, Raw,
     Request, Response, StoreError, Watcher,
@@ -330,4 +331,18 @@ async fn an_older_server_does_not_count_as_one_in_a_linked_cluster() {
     assert_eq!(members.iter().map(|member| member.is_server()).collect::<Vec<_>>(), [true, false]);
     assert!(fixture.client.supports(Feature::Datacenters));
     fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_large_command_needs_servers_that_can_read_it() {
+    for (feature, is_read) in [(Feature::ZooKeeper, false), (Feature::LargeEntries, true)] {
+        let fixture = Fixture::start(feature.version()).await;
+        let tree = fixture.server.replica.space::<zookeeper_tree::Tree>();
+        let keys = fixture.server.replica.space::<etcd_v3::Keyspace>();
+        keys.write(vec![0; 3 << 20].into()).await.unwrap();
+        assert_eq!(tree.write(vec![0; 3 << 20].into()).await.is_ok(), is_read);
+        assert_eq!(keys.write(vec![0; 4 << 20].into()).await.is_ok(), is_read);
+        drop((tree, keys));
+        fixture.server.end().await;
+    }
 }

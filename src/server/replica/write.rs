@@ -29,10 +29,7 @@ impl Inner {
             .writes
             .try_acquire()
             .map_err(|_full| Unavailable::TooMany("writes in flight".to_owned()))?;
-        if bytes.len() > limits::COMMAND_BYTES_MAX {
-            let (is, most) = (bytes.len(), limits::COMMAND_BYTES_MAX);
-            return Err(Unavailable::NotApplied(format!("command of {is} bytes, at most {most}")));
-        }
+        self.admit_length(&bytes)?;
         match self.ask_leader(&LeaderRequest::Write(bytes)).await? {
             Response::Written(written) => Ok(written),
             other => Err(other.unexpected()),

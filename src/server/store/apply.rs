@@ -15,7 +15,7 @@ pub(crate) fn apply<C: AsRef<[u8]>>(mut step: Step<'_>, envelope: &Envelope<C>) 
     for renewal in &envelope.renewals {
         sessions::renew(&mut step, renewal);
     }
-    let reply = match codec::decode::<Command>(envelope.command.as_ref()) {
+    let reply = match codec::decode_entry::<Command>(envelope.command.as_ref()) {
         Ok(command) => dispatch(&mut step, command),
         Err(_) => Reply::Refused(Refusal::UnknownCommand),
     };

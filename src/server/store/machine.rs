@@ -236,7 +236,7 @@ impl Durable {
 
 /// Decodes an envelope.
 fn read(payload: &Bytes) -> Result<Envelope<&[u8]>, Fault> {
-    let envelope: Envelope<&[u8]> = codec::decode(payload).map_err(|error| {
+    let envelope: Envelope<&[u8]> = codec::decode_entry(payload).map_err(|error| {
         Fault::new(format!("log entry of {} bytes is not an envelope: {error}", payload.len()))
     })?;
     // The number of the variant follows the version of the encoding. A server that skipped such a

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The highest limit for the length of a request, in bytes. A request must fit one command of the log.
-pub const FRAME_BYTES_MAX: usize = 3 << 20;
+pub const FRAME_BYTES_MAX: usize = base::limits::SPACE_REQUEST_BYTES_MAX;
 /// Maximum length of a `setWatches`, in bytes. The C client sends all its watches in one, and reconnects forever if
 /// that is refused (ZOOKEEPER-706). Writes wait while the watches are set.
 pub(crate) const SET_WATCHES_BYTES_MAX: usize = 8 << 20;

@@ -17,7 +17,8 @@ pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 /// The length of a path, in bytes.
 pub const PATH_BYTES_MAX: usize = 32 * 1024;
 /// The length of a node's data, in bytes. Its row must fit into a command when a backup is restored.
-pub const DATA_BYTES_MAX: usize = 3 << 20;
+/// Earlier releases allow 3 MiB, so the gate for versions holds back longer commands while one of them runs.
+pub const DATA_BYTES_MAX: usize = base::limits::SPACE_REQUEST_BYTES_MAX;
 /// The size of a node's ACL, in bytes. That is about a thousand entries.
 pub const ACL_BYTES_MAX: usize = 64 * 1024;
 /// The weight of the writes that a server gathers into one operation. It bounds the delay of other commands.

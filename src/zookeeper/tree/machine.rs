@@ -70,8 +70,8 @@ impl Machine for Tree {
         changes: &mut Vec<RowChange>,
     ) -> Bytes {
         let mut edit = Edit::new(self, now, changes);
-        let reply =
-            codec::decode(operation).map_or(Reply::Invalid, |operation| edit.execute(operation));
+        let reply = codec::decode_entry(operation)
+            .map_or(Reply::Invalid, |operation| edit.execute(operation));
         edit.finish();
         codec::to_bytes(&reply)
     }

@@ -93,7 +93,7 @@ fn damaged(reason: impl std::fmt::Display) -> DamagedRow {
 }
 
 fn decode<'a, T: Deserialize<'a>>(value: &'a [u8]) -> Result<T, DamagedRow> {
-    codec::decode(value).map_err(damaged)
+    codec::decode_entry(value).map_err(damaged)
 }
 
 fn path_in(key: &[u8]) -> Result<&str, DamagedRow> {

@@ -6,6 +6,9 @@ use super::error::FlagError;
 use super::table::{Kind, find};
 use super::values::Values;
 
+/// How deep sections may be nested. The deepest of etcd is `discovery-config.client.secure`.
+const DEPTH_MAX: usize = 3;
+
 /// Reads the file. Like etcd's parser, this takes UTF-16 after a byte order mark.
 pub(super) fn read(path: &str) -> Result<Values, FlagError> {
     let bytes = std::fs::read(path)?;
@@ -28,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Values, FlagError> {
     loop {
         match reader.next()? {
             Event::StreamEnd { .. } => return Ok(reader.values),
-            Event::MappingStart { .. } => reader.mapping(None)?,
+            Event::MappingStart { .. } => reader.mapping(None, 0)?,
             event if event.is_node() && !is_null(&event) => {
                 return Err(FlagError::Structure(reader.line));
             }
@@ -59,7 +62,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn mapping(&mut self, section: Option<&str>) -> Result<(), FlagError> {
+    fn mapping(&mut self, section: Option<&str>, depth: usize) -> Result<(), FlagError> {
         while let Some(key) = self.scalar()? {
             let key = key.to_ascii_lowercase();
             let name = section.map_or_else(|| key.clone(), |section| flag_name(section, &key));
@@ -71,8 +74,8 @@ impl<'a> Reader<'a> {
                         std::iter::from_fn(|| self.scalar().transpose()).collect();
                     self.set(name, &items?.join(","))?;
                 }
-                Event::MappingStart { .. } if section.is_none() && find(&key).is_none() => {
-                    self.mapping(Some(&key))?;
+                Event::MappingStart { .. } if is_section(&name, depth) => {
+                    self.mapping(Some(&name), depth + 1)?;
                 }
                 _ => return Err(FlagError::Structure(self.line)),
             }
@@ -98,6 +101,10 @@ impl<'a> Reader<'a> {
     }
 }
 
+fn is_section(name: &str, depth: usize) -> bool {
+    find(name).is_none() && depth < DEPTH_MAX
+}
+
 fn is_null(event: &Event<'_>) -> bool {
     matches!(event, Event::Scalar { value, style: ScalarStyle::Plain { .. }, .. } if ["", "~", "null", "Null", "NULL"].contains(&&**value))
 }
@@ -111,7 +118,11 @@ fn flag_name(section: &str, key: &str) -> String {
         ("peer-transport-security", "allowed-cn" | "allowed-hostname") => {
             format!("peer-cert-{key}")
         }
-        ("client-transport-security" | "discovery-config", _) => key.to_owned(),
+        ("discovery-config", "token") | ("discovery-config.client", "endpoints") => {
+            format!("discovery-{key}")
+        }
+        ("discovery-config", _) if key.starts_with("discovery-") => key.to_owned(),
+        ("client-transport-security", _) => key.to_owned(),
         ("peer-transport-security", _) => format!("peer-{key}"),
         ("socket-options", _) => format!("socket-{key}"),
         _ => format!("{section}.{key}"),

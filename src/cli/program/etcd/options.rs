@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use base::go_format::parse_duration_nanos;
+use base::limits::SPACE_REQUEST_BYTES_MAX;
 use config::default_route_address;
 use etcd_api::{Address, AuthSettings, AutoCompaction, Settings, TokenKind, Url};
 use http_server::GrpcOptions;
@@ -17,8 +18,6 @@ use super::values::Values;
 
 /// The longest election timeout that etcd accepts, in milliseconds.
 const ELECTION_MS_MAX: u64 = 50_000;
-/// A request must fit a command of the store, with room to spare.
-const REQUEST_BYTES_MAX: usize = base::limits::COMMAND_BYTES_MAX - 512 * 1024;
 /// The shortest times that are used. With a shorter election timeout, one slow sync starts an election.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
@@ -163,7 +162,7 @@ fn api(values: &Values) -> Result<Settings, FlagError> {
         ));
     }
     Ok(Settings {
-        max_request_bytes: values.number_in("max-request-bytes", 0..=REQUEST_BYTES_MAX)?,
+        max_request_bytes: values.number_in("max-request-bytes", 0..=SPACE_REQUEST_BYTES_MAX)?,
         max_txn_ops: values.number("max-txn-ops")?,
         quota_bytes: match values.number::<i64>("quota-backend-bytes")? {
             0 => defaults.quota_bytes,

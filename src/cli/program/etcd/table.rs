@@ -1,4 +1,4 @@
-//! The flags of etcd 3.4, 3.5 and 3.6, and what becomes of each. The parser, the help and the docs use this table.
+//! The flags of etcd 3.4 to 3.7, and what becomes of each. The parser, the help and the docs use this table.
 
 use Kind::{Bool, Choice, Ignored, Number, Signed, Text, Time, Urls};
 use Treatment::{Honoured, Needless, Refused};
@@ -46,6 +46,7 @@ const BBOLT: &str = "There is no bbolt file, and nothing to defragment.";
 const OLD_FILES: &str = "Old logs and snapshots are removed when no member needs them.";
 const COMPACTION: &str = "A compaction always runs in small steps.";
 const LEASES: &str = "The deadlines of leases are always replicated.";
+const URGENT: &str = "etcd has them only as gates. The renewal and the expiry of a lease always pass waiting writes.";
 const RAFT: &str = "Raft always uses pre-votes, and its times follow from the election timeout.";
 const PINGS: &str = "A client may ping as often as it likes.";
 const ADDRESSES: &str = "Every port has `SO_REUSEADDR`.";
@@ -85,7 +86,7 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("quota-backend-bytes", Signed, "0", "The quota for keys and history. 0 means 2 GiB, and less means none."),
     honoured("auto-compaction-mode", Choice(&["periodic", "revision"]), "periodic", "Whether the retention is a time or a number of revisions."),
     honoured("auto-compaction-retention", Text, "0", "How much history stays. A time without a unit is in hours, and 0 keeps all."),
-    honoured("max-request-bytes", Number, "1572864", "Maximum size of a write. More than 3670016 is refused."),
+    honoured("max-request-bytes", Number, "1572864", "Maximum size of a write. More than 64 MiB is refused."),
     honoured("max-txn-ops", Number, "128", "Maximum number of operations in a transaction."),
     honoured("max-concurrent-streams", Number, "", "Maximum number of streams of one connection."),
     honoured("watch-progress-notify-interval", Time, "10m", "How often an idle watch reports its revision."),
@@ -94,7 +95,7 @@ pub(super) const FLAGS: &[Flag] = &[
     honoured("socket-reuse-port", Bool, "", "Sets `SO_REUSEPORT`."),
     honoured("enable-grpc-gateway", Bool, "true", "Serves v3 as JSON."),
     honoured("enable-v2", Bool, "", "Serves the v2 API."),
-    honoured("v2-deprecation", Choice(&["not-yet", "write-only", "write-only-drop-data", "gone"]), "not-yet", "Any later stage forbids `--enable-v2`. No stage drops data."),
+    honoured("v2-deprecation", Choice(&["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]), "not-yet", "Any later stage forbids `--enable-v2`. No stage drops data."),
     honoured("metrics", Choice(&["basic", "extensive"]), "basic", "`extensive` adds histograms of all methods."),
     honoured("cors", Text, "*", "The origins whose pages may read answers."),
     honoured("host-whitelist", Text, "*", "The host names that HTTP without TLS accepts."),
@@ -153,6 +154,8 @@ pub(super) const FLAGS: &[Flag] = &[
     needless("compaction-sleep-interval", Time, COMPACTION),
     needless("enable-lease-checkpoint", Bool, LEASES),
     needless("enable-lease-checkpoint-persist", Bool, LEASES),
+    needless("fast-lease-keep-alive", Bool, URGENT),
+    needless("priority-request", Bool, URGENT),
     needless("pre-vote", Bool, RAFT),
     needless("initial-election-tick-advance", Bool, RAFT),
     needless("raft-read-timeout", Time, RAFT),
@@ -208,16 +211,34 @@ pub(super) const FLAGS: &[Flag] = &[
     needless("test.outputdir", Ignored, IGNORED),
 ];
 
-/// The feature gates of etcd 3.6, and their flags.
-pub(super) const GATES: [(&str, &str); 7] = [
-    ("CompactHashCheck", "compact-hash-check-enabled"),
-    ("InitialCorruptCheck", "initial-corrupt-check"),
-    ("LeaseCheckpoint", "enable-lease-checkpoint"),
-    ("LeaseCheckpointPersist", "enable-lease-checkpoint-persist"),
-    ("SetMemberLocalAddr", "set-member-localaddr"),
-    ("StopGRPCServiceOnDefrag", "stop-grpc-service-on-defrag"),
-    ("TxnModeWriteWithSharedBuffer", "txn-mode-write-with-shared-buffer"),
+/// A feature gate of etcd.
+pub(super) struct Gate {
+    pub(super) name: &'static str,
+    /// The gate that sets all gates of this maturity.
+    pub(super) group: &'static str,
+    /// The flag of the same meaning.
+    pub(super) flag: &'static str,
+}
+
+pub(super) const GATES: [Gate; 9] = [
+    alpha("CompactHashCheck", "compact-hash-check-enabled"),
+    alpha("InitialCorruptCheck", "initial-corrupt-check"),
+    alpha("LeaseCheckpoint", "enable-lease-checkpoint"),
+    alpha("LeaseCheckpointPersist", "enable-lease-checkpoint-persist"),
+    alpha("PriorityRequest", "priority-request"),
+    alpha("SetMemberLocalAddr", "set-member-localaddr"),
+    alpha("StopGRPCServiceOnDefrag", "stop-grpc-service-on-defrag"),
+    beta("FastLeaseKeepAlive", "fast-lease-keep-alive"),
+    beta("TxnModeWriteWithSharedBuffer", "txn-mode-write-with-shared-buffer"),
 ];
+
+const fn alpha(name: &'static str, flag: &'static str) -> Gate {
+    Gate { name, group: "AllAlpha", flag }
+}
+
+const fn beta(name: &'static str, flag: &'static str) -> Gate {
+    Gate { name, group: "AllBeta", flag }
+}
 
 const fn honoured(
     name: &'static str,

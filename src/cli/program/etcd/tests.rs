@@ -52,6 +52,20 @@ fn the_flags_of_kubeadm_are_accepted() {
 }
 
 #[test]
+fn the_gates_and_sections_of_later_versions_count() {
+    let read = |yaml| file::parse(yaml)?.complete(&[].into());
+    let yaml = "feature-gates: CompactHashCheck=true, SetMemberLocalAddr = false,CompactHashCheck=false,AllAlpha=true,FastLeaseKeepAlive=false\n\
+        v2-deprecation: write-only-skip-check\nmax-request-bytes: 33554432\n\
+        discovery-config: {token: '', client: {max-request-bytes: 0, secure: {cert: ''}}}";
+    let options = options::read(&read(yaml).unwrap()).unwrap();
+    assert!(options.hash_checks.at_start && options.hash_checks.after_compaction.is_none());
+    assert_eq!(options.api.max_request_bytes, 32 << 20);
+    for yaml in ["discovery-config: {token: a}", "discovery-config: {client: {endpoints: [a]}}"] {
+        assert!(matches!(read(yaml), Err(FlagError::Refused(..))), "{yaml}");
+    }
+}
+
+#[test]
 fn a_wrong_flag_is_named() {
     for (line, expected) in [
         ("--nmae=a", "flag provided but not defined: -nmae"),
@@ -61,6 +75,8 @@ fn a_wrong_flag_is_named() {
         ("ETCD_SNAPSHOT_COUNT=-1", "ETCD_SNAPSHOT_COUNT: invalid value"),
         ("--discovery-srv=a.test", "--discovery-srv is not supported"),
         ("--feature-gates=SetMemberLocalAddr=true", "is not supported"),
+        ("--feature-gates=Other=true", "unrecognized feature gate"),
+        ("--max-request-bytes=67108865", "use 0 to 67108864"),
         ("--listen-client-urls=http://127.0.0.1:1", "--advertise-client-urls is required"),
         ("--listen-peer-urls=http://a.test:1", "expected IP in URL for binding"),
         ("--advertise-client-urls=http://:1", "unexpected empty host"),

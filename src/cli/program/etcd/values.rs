@@ -62,21 +62,31 @@ impl Values {
         } else {
             self.add_variables(variables)?;
         }
-        for gate in self.list("feature-gates") {
-            let (name, value) = gate.split_once('=').unwrap_or((&gate, ""));
-            let flag =
-                GATES.iter().find(|(known, _)| *known == name).and_then(|(_, flag)| find(flag));
-            self.insert(
-                flag.ok_or_else(|| {
-                    FlagError::invalid("feature-gates", &gate, "unrecognized feature gate")
-                })?,
-                value,
-            )?;
-        }
+        self.add_gates()?;
         let refused = FLAGS.iter().find(|flag| {
             flag.treatment == Treatment::Refused && self.text(flag.name) != flag.default
         });
         refused.map_or(Ok(self), |flag| Err(FlagError::Refused(flag.name, flag.about)))
+    }
+
+    /// Sets the flags of the feature gates. A group such as `AllAlpha` sets only those that have no value.
+    fn add_gates(&mut self) -> Result<(), FlagError> {
+        let text = self.text("feature-gates").to_owned();
+        let mut given = BTreeMap::new();
+        for item in text.split(',').filter(|item| !item.trim().is_empty()) {
+            let (name, value) = item.split_once('=').unwrap_or((item, ""));
+            if !GATES.iter().any(|gate| [gate.name, gate.group].contains(&name.trim())) {
+                return Err(FlagError::invalid("feature-gates", item, "unrecognized feature gate"));
+            }
+            given.insert(name.trim(), value.trim());
+        }
+        for gate in &GATES {
+            let of_group = given.get(gate.group).filter(|_| !self.is_set(gate.flag));
+            if let Some(value) = given.get(gate.name).or(of_group) {
+                self.insert(find(gate.flag).expect("the flag is in the table"), value)?;
+            }
+        }
+        Ok(())
     }
 
     fn add_variables(&mut self, variables: &BTreeMap<String, String>) -> Result<(), FlagError> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::limits::COMMAND_BYTES_MAX;
+use base::limits::SPACE_COMMAND_BYTES_MAX;
 use etcd_proto::Error;
 use etcd_proto::etcdserverpb::request_op::Request;
 use etcd_proto::etcdserverpb::{
@@ -19,7 +19,7 @@ use crate::{Caller, Encoded, Etcd, auth};
 /// etcd counts the header of its log entry as a part of the request.
 const ETCD_HEADER_BYTES: usize = 13;
 /// The longest operation that fits into a command.
-const OPERATION_BYTES_MAX: usize = COMMAND_BYTES_MAX - 1024;
+const OPERATION_BYTES_MAX: usize = SPACE_COMMAND_BYTES_MAX - 1024;
 
 pub(crate) async fn range(
     etcd: Arc<Etcd>,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::COMMAND_BYTES_MAX;
+use base::limits::SPACE_COMMAND_BYTES_MAX;
 use base::model::{ClusterTime, SpaceRow};
 use etcd_proto::etcdserverpb::AlarmMember;
 use etcd_proto::mvccpb::KeyValue;
@@ -17,7 +17,7 @@ use super::{ImportError, schema};
 use crate::Member;
 
 /// Maximum length of a record, in bytes. Its row must fit one command.
-const RECORD_BYTES_MAX: usize = COMMAND_BYTES_MAX - 4096;
+const RECORD_BYTES_MAX: usize = SPACE_COMMAND_BYTES_MAX - 4096;
 /// Maximum size of users, roles and members together, in bytes. Decoded, they can be many times larger.
 const SETTINGS_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of notes on alarms and unknown buckets.
@@ -82,7 +82,7 @@ impl Converter {
         }
         if bucket == schema::META
             && key == schema::STORAGE_VERSION
-            && !matches!(value[..], [b'3', b'.', b'4'..=b'6', b'.', ..])
+            && !matches!(value[..], [b'3', b'.', b'4'..=b'7', b'.', ..])
         {
             return Err(ImportError::LaterVersion(shown(value)));
         }

@@ -25,7 +25,7 @@ pub enum ImportError {
     #[error("the bucket {0:?} of the file has an invalid record")]
     InvalidRecord(String),
     /// The format has this unknown version.
-    #[error("the file is of etcd {0}, and only those of 3.4 to 3.6 can be imported")]
+    #[error("the file is of etcd {0}, and only those of 3.4 to 3.7 can be imported")]
     LaterVersion(String),
     /// A record has these many bytes, which no command of the store can hold.
     #[error(

@@ -1,4 +1,4 @@
-//! The buckets and keys of etcd's database. They are the same from 3.4 to 3.6, and numbers are big-endian.
+//! The buckets and keys of etcd's database. They are the same from 3.4 to 3.7, and numbers are big-endian.
 
 use bytes::Bytes;
 use etcd_v3::Position;

@@ -100,17 +100,17 @@ fn unusual_records_are_named_or_refused() {
     let mut add = |bucket: &str, key: &'static str, value: Bytes| {
         converter.add(&Record { bucket: bucket.into(), key: key.into(), value })
     };
-    add("meta", "storageVersion", "3.6.0".into()).unwrap();
+    add("meta", "storageVersion", "3.7.0".into()).unwrap();
     add("meta", "scheduledCompactRev", encode_position(Position::first_of(40), false)).unwrap();
     add("alarm", "\x10\x02", Bytes::new()).unwrap();
     add("extra", "a", Bytes::new()).unwrap();
     assert!(matches!(
-        add("meta", "storageVersion", "3.7.0".into()),
+        add("meta", "storageVersion", "3.8.0".into()),
         Err(ImportError::LaterVersion(_))
     ));
     assert!(matches!(add("key", "a", Bytes::new()), Err(ImportError::InvalidRecord(_))));
     assert!(matches!(
-        add("key", "a", vec![0; 4 << 20].into()),
+        add("key", "a", vec![0; 65 << 20].into()),
         Err(ImportError::RecordTooLarge(_))
     ));
     let summary = converter.finish().summary;

@@ -29,6 +29,8 @@ const PROGRESS_REQUESTS_MAX: usize = 1024;
 /// Why a watch was not created.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
+    #[error("{}", etcd_proto::Error::Compacted)]
+    NegativeRevision,
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
@@ -87,6 +89,9 @@ impl Subscription {
 
     /// Starts a watch. The caller has checked the client's rights.
     pub(crate) fn create(&mut self, request: &WatchCreateRequest) -> Result<(), Refusal> {
+        if request.start_revision < 0 {
+            return Err(Refusal::NegativeRevision);
+        }
         let keys = Keys::new(&request.key, &request.range_end).ok_or(Refusal::EmptyRange)?;
         if self.bytes >= STREAM_BYTES_MAX {
             return Err(Refusal::TooMany);
@@ -98,8 +103,6 @@ impl Subscription {
         let revision = keyspace.revision();
         let start = match request.start_revision {
             0 => revision + 1,
-            // etcd finds no history at -1, and counts it as compacted only after the first compaction.
-            -1 if keyspace.compacted() < 0 => revision + 1,
             start => start,
         };
         let watcher = Arc::new(Watcher {

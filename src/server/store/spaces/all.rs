@@ -30,9 +30,13 @@ fn place(space: Space) -> usize {
 }
 
 impl Spaces {
+    /// This bit in the version marks a command that is too long for earlier releases. If such a server joins later,
+    /// it stops at the command instead of applying it differently.
+    pub(crate) const LARGE: u8 = 0x80;
+
     /// Whether this program can apply the operations of this version.
     pub(crate) fn reads(&self, space: Space, version: u8) -> bool {
-        self.0.get(place(space)).is_some_and(|slot| version <= slot.version)
+        self.0.get(place(space)).is_some_and(|slot| slot.reads(version))
     }
 
     pub(crate) fn machine<M: Machine>(&self) -> &M {
@@ -69,9 +73,9 @@ impl Spaces {
         self.0.iter().filter(|slot| slot.is_used())
     }
 
-    /// Whether a keyspace that came with this feature is in use.
+    /// Whether a keyspace in use needs this feature.
     pub(crate) fn use_feature(&self, feature: Feature) -> bool {
-        self.used().any(|slot| slot.space.needs() == feature)
+        self.used().any(|slot| slot.needs(feature))
     }
 
     /// The encoded head and the rows of each keyspace in use.

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use base::codec;
 use base::model::{
-    ClusterTime, Command, Space, SpaceOperation, SpaceRefusal, SpaceReply, SpaceRow,
+    ClusterTime, Command, Feature, Space, SpaceOperation, SpaceRefusal, SpaceReply, SpaceRow,
 };
 use base::space::{DamagedRow, Machine, Progress, RowChange};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::Spaces;
 use super::erased::AnyMachine;
 
 /// The second byte in the name of the head. The halves have 1 and 2, so the head is loaded first.
@@ -46,6 +47,7 @@ impl SpaceChange {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
     /// The highest version of the operations so far. An older machine may not understand the rows.
+    /// It keeps the bit [`Spaces::LARGE`] of any of them.
     version: u8,
     pub(super) progress: Progress,
     staging: Option<Staging>,
@@ -73,6 +75,15 @@ impl Slot {
     pub(super) fn new<M: Machine>() -> Self {
         let (machine, staged) = (Box::<M>::default(), Box::<M>::default());
         Self { space: M::SPACE, version: M::VERSION, head: Head::default(), machine, staged }
+    }
+
+    pub(super) fn reads(&self, version: u8) -> bool {
+        version & !Spaces::LARGE <= self.version
+    }
+
+    pub(super) fn needs(&self, feature: Feature) -> bool {
+        let is_marked = self.head.version & Spaces::LARGE != 0;
+        self.space.needs() == feature || (is_marked && feature == Feature::LargeEntries)
     }
 
     pub(super) fn is_used(&self) -> bool {
@@ -131,7 +142,8 @@ impl Slot {
         changes.extend(rows.into_iter().map(|row| SpaceChange::Row(half, row)));
         if changes.len() > before {
             self.head.progress.changes += 1;
-            self.head.version = self.head.version.max(version);
+            let mark = (self.head.version | version) & Spaces::LARGE;
+            self.head.version = (self.head.version | mark).max(version | mark);
         }
         SpaceReply { changes: self.head.progress.changes, outcome }
     }
@@ -182,7 +194,7 @@ impl Slot {
         if prefix[1] == HEAD {
             self.head = codec::decode(value).map_err(|error| DamagedRow(error.to_string()))?;
             let later = || DamagedRow("a later version wrote it; upgrade this server".to_owned());
-            (self.head.version <= self.version).then_some(()).ok_or_else(later)
+            self.reads(self.head.version).then_some(()).ok_or_else(later)
         } else if prefix == self.active_half() && self.is_used() {
             self.machine.load(name, value)
         } else if prefix == self.staged_half() && self.head.staging.is_some() {

@@ -162,3 +162,15 @@ fn a_restore_of_consuls_data_keeps_a_keyspace_that_changed_in_the_same_batch() {
     assert_eq!(restarted.subscribe_space(Space::ETCD).borrow().changes, 1);
     assert_eq!(restarted.digest(), view.digest());
 }
+
+#[test]
+fn the_mark_of_a_large_command_outlasts_small_ones_and_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    for (version, is_marked) in [(1, false), (1 | super::Spaces::LARGE, true), (1, true)] {
+        let (mut store, view) = Store::open(folder.path()).unwrap();
+        let command = Command::Space { space: Space::ETCD, version, operation: stage(1, 0, &[]) };
+        store.apply(&[entry(&command)], "p0".into()).unwrap();
+        store.flush().unwrap();
+        assert_eq!(view.spaces().use_feature(base::model::Feature::LargeEntries), is_marked);
+    }
+}
