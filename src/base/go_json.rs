@@ -146,6 +146,20 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Takes fields that name a peer, a partition or a namespace. There are no such places, so this fails unless
+    /// each is empty or the default. Otherwise a request would reach a local record of the same name.
+    pub fn refuse_places(&mut self, names: &[&str]) -> Result<(), GoError> {
+        for name in names {
+            let place = self.string(name)?;
+            let is_default = place == "default" && matches!(*name, "Partition" | "Namespace");
+            if !place.is_empty() && !is_default {
+                let place = go_format::quoted(&place);
+                return Err(GoError::Invalid(format!("{name} {place} is not supported")));
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if a field was not taken. The error names the first such field.
     pub fn finish(&self) -> Result<(), GoError> {
         match self.fields.iter().find(|(_, _, taken)| !taken) {

@@ -15,6 +15,8 @@ use super::layer::{ConfigError, Layer};
 pub struct WanOptions {
     /// The datacenter that has the global tokens; this one if none is configured.
     pub primary_datacenter: String,
+    /// True if an option names it. Only then does a former secondary adopt its copies.
+    pub names_primary: bool,
     /// True if all its global tokens are copied, and not only those that are used here.
     pub copies_tokens: bool,
     /// True if nodes and services of other datacenters are shown with their address of the tag `wan`.
@@ -55,6 +57,7 @@ pub(super) fn read_wan(
     });
     Ok(WanOptions {
         primary_datacenter: read_primary(layer, datacenter)?,
+        names_primary: primary_key(layer).is_some(),
         copies_tokens: super::acl::copies_tokens(layer),
         translates_addresses: layer.switch("translate_wan_addrs"),
         bind_addr: read_address(layer, "serf_wan")?,
@@ -70,11 +73,14 @@ pub(super) fn read_wan(
 
 /// Reads `primary_datacenter`, or else its older name. The default is `datacenter`.
 pub(super) fn read_primary(layer: &Layer, datacenter: &str) -> Result<String, ConfigError> {
-    let mut keys = ["primary_datacenter", "acl_datacenter"].into_iter();
-    match keys.find(|key| !layer.text(key).is_empty()) {
+    match primary_key(layer) {
         Some(key) => read_datacenter(layer, key),
         None => Ok(datacenter.to_owned()),
     }
+}
+
+fn primary_key(layer: &Layer) -> Option<&'static str> {
+    ["primary_datacenter", "acl_datacenter"].into_iter().find(|key| !layer.text(key).is_empty())
 }
 
 pub(super) fn read_datacenter(layer: &Layer, key: &str) -> Result<String, ConfigError> {

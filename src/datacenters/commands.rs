@@ -95,6 +95,19 @@ impl Datacenters {
     ///
     /// The line is invalid, the other side does not answer, or one side refuses.
     pub async fn link(&self, line: &str) -> Result<String, LinkError> {
+        self.link_by(line, true).await
+    }
+
+    /// The same, unless the other side would become the primary datacenter. The invitation stays valid then.
+    ///
+    /// # Errors
+    ///
+    /// [`LinkError::NewPrimary`], or those of [`Self::link`].
+    pub async fn link_unless_primary(&self, line: &str) -> Result<String, LinkError> {
+        self.link_by(line, false).await
+    }
+
+    async fn link_by(&self, line: &str, accepts_primary: bool) -> Result<String, LinkError> {
         let Line { key, secret, addresses } = Line::parse(line)?;
         let (proof, reason) = (Proof::Invitation(secret), Reason::LinkHere);
         self.connect(&Attempt {
@@ -103,6 +116,7 @@ impl Datacenters {
             pinned: Some(&key),
             proof,
             reason,
+            accepts_primary,
         })
         .await
     }
@@ -147,7 +161,8 @@ impl Datacenters {
         };
         inner.change(plan).await?;
         tracing::info!(datacenter = name, "unlinked a datacenter");
-        inner.inform_servers().await;
+        // A slow server must have ended the rights too when the command returns.
+        inner.inform_servers_within(REQUEST_TIME_MAX).await;
         Ok(())
     }
 
@@ -226,6 +241,7 @@ impl Datacenters {
             pinned: None,
             proof: Proof::Shared,
             reason,
+            accepts_primary: true,
         };
         match self.connect(&attempt).await {
             Ok(_) | Err(LinkError::Refused(Refusal::Itself)) => Ok(()),
@@ -261,7 +277,11 @@ impl Datacenters {
         if records.key.as_ref().is_some_and(|key| attempt.pinned == Some(&key.public())) {
             return Err(Refusal::Itself.into());
         }
-        let held = inner.complete(attempt, inner.reach(attempt).await?).await?;
+        let reached = inner.reach(attempt).await?;
+        if !attempt.accepts_primary {
+            inner.refuse_new_primary(&reached)?;
+        }
+        let held = inner.complete(attempt, reached).await?;
         let message = LinkMessage::Confirm(to_json(&inner.announcement(&held.way.link)));
         let confirmed =
             async { inner.receive_announcement(&held, &held.send(&message).await?).await };

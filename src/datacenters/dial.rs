@@ -27,6 +27,8 @@ pub(crate) struct Attempt<'a> {
     pub(crate) pinned: Option<&'a str>,
     pub(crate) proof: Proof,
     pub(crate) reason: Reason,
+    /// Whether the other side may become the primary datacenter.
+    pub(crate) accepts_primary: bool,
 }
 
 /// A server that has answered. Dropping it leaves no link on either side.
@@ -74,6 +76,17 @@ impl Inner {
         let clearest =
             errors.into_iter().min_by_key(|error| !matches!(error, LinkError::Refused(_)));
         Err(clearest.unwrap_or(LinkError::NoAddress))
+    }
+
+    /// Fails if a link with this server would give this datacenter a primary that it doesn't have yet.
+    pub(crate) fn refuse_new_primary(&self, reached: &Reached) -> Result<(), LinkError> {
+        let Contact { name, key, address, .. } =
+            Contact::new(reached.pending.peer(), Reason::LinkHere);
+        if name == self.options.primary && self.records().topology.link_with(&name, &key).is_none()
+        {
+            return Err(LinkError::NewPrimary { name, address });
+        }
+        Ok(())
     }
 
     /// Ends the handshake. The listener stores the link first, and then this side.

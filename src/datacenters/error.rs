@@ -64,6 +64,14 @@ pub enum LinkError {
     /// Another datacenter than the expected one has answered.
     #[error("{0} belongs to another datacenter")]
     OtherDatacenter(String),
+    /// The link needs the operator's consent, because the other side would decide about the tokens here.
+    #[error("{name} at {address} would become the primary datacenter")]
+    NewPrimary {
+        /// The name of the other datacenter.
+        name: String,
+        /// The address that has answered.
+        address: String,
+    },
     /// One of the two sides has refused the link.
     #[error("{0}")]
     Refused(Refusal),

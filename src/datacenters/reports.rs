@@ -55,7 +55,7 @@ impl Inner {
             }
             let inner = Arc::clone(self);
             self.tasks.spawn_until_shutdown(async move {
-                inner.exchange(&server, false).await;
+                inner.exchange(&server, false, EXCHANGE_MAX).await;
                 tokio::time::sleep(PAUSE).await;
                 inner.state.lock().reporting.remove(&server.name);
             });
@@ -64,9 +64,15 @@ impl Inner {
 
     /// Returns when the servers that answer have the present records and this server's connections.
     pub(crate) async fn inform_servers(&self) {
+        self.inform_servers_within(EXCHANGE_MAX).await;
+    }
+
+    /// The same, with another limit for their answers.
+    pub(crate) async fn inform_servers_within(&self, limit: Duration) {
         let mut servers = self.other_servers();
         servers.retain(|server| server.status == MemberStatus::Alive);
-        futures::future::join_all(servers.iter().map(|server| self.exchange(server, true))).await;
+        futures::future::join_all(servers.iter().map(|server| self.exchange(server, true, limit)))
+            .await;
     }
 
     /// Whether this server and those that report are no majority of Raft's voters.
@@ -122,9 +128,9 @@ impl Inner {
         all
     }
 
-    async fn exchange(&self, server: &Member, has_new_records: bool) {
+    async fn exchange(&self, server: &Member, has_new_records: bool, limit: Duration) {
         let message = ServerMessage::Report { json: self.own_report(), has_new_records };
-        if let Ok(json) = self.ask_server(server, &message, EXCHANGE_MAX).await {
+        if let Ok(json) = self.ask_server(server, &message, limit).await {
             self.receive_report(&json);
         }
     }

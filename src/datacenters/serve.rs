@@ -30,6 +30,8 @@ impl Inner {
     }
 
     async fn serve_call(&self, held: &Held, mut call: Call) -> Outcome {
+        // An `unlink` counts as soon as this server has applied it, which is before the next round.
+        self.update_if_changed();
         let own = &self.options.datacenter;
         if !is_trail(&call.trail) || call.trail.contains(own) {
             return Err(Failure::NotSent);

@@ -46,6 +46,14 @@ impl Inner {
         }
     }
 
+    /// Updates the table if this server's replica has other records.
+    pub(crate) fn update_if_changed(&self) {
+        let changed = self.client.changed_now(&all_records(), Consistency::Stale);
+        if changed.is_some() && changed != self.records().index {
+            self.update();
+        }
+    }
+
     /// The records with all acknowledged changes. This needs a quorum.
     pub(crate) async fn refresh(&self) -> Result<Arc<Records>, Unavailable> {
         self.client.changed(&all_records(), Consistency::Linearizable).await?;

@@ -122,6 +122,7 @@ impl Inner {
             pinned: Some(&site.key),
             proof: if site.is_joined { Proof::Shared } else { Proof::Key },
             reason: if site.is_joined { Reason::AutomaticJoin } else { Reason::Reconnect },
+            accepts_primary: true,
         };
         let mut reached = self.reach(&attempt).await;
         if may_be_rebuilt && matches!(reached, Err(LinkError::Refused(Refusal::WrongKey))) {

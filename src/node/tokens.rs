@@ -1,9 +1,9 @@
 //! Starts what this agent knows about tokens, and gives DNS the rights of its token.
 
-use acl::{AgentToken, Resolver};
+use acl::Resolver;
 use agent::Agent;
 use base::lifecycle::Tasks;
-use client::{Client, Credential};
+use client::Client;
 use dns::DnsServer;
 
 use super::NodeError;
@@ -51,8 +51,7 @@ pub(super) fn guard_dns(acl: Resolver, dns: DnsServer, client: Client, tasks: &T
             );
             applied = wanted;
         }
-        let own = || acl.token(AgentToken::Dns).map(Credential::Token);
-        let remote = acl.dns_credential().or_else(own).unwrap_or_else(|| acl.credential(None));
+        let remote = acl.remote_dns_credential();
         if applied_remotely.as_ref() != Some(&remote) {
             dns.set_remote_credential(remote.clone());
             applied_remotely = Some(remote);

@@ -22,6 +22,16 @@ pub enum DatacenterState {
     Down,
 }
 
+/// Why an agent's DNS finds no service of another datacenter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DnsProblem {
+    /// That datacenter doesn't know its token.
+    Refused,
+    /// It may read no service there, or no node.
+    Hidden,
+}
+
 /// Another datacenter, as `GET /v1/internal/datacenters` lists it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -44,6 +54,9 @@ pub struct DatacenterView {
     pub last_error: Option<String>,
     /// The addresses of its servers, by name.
     pub servers: BTreeMap<String, String>,
+    /// What the answering agent's DNS lacks there, if the request has asked for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_problem: Option<DnsProblem>,
 }
 
 impl From<Datacenter> for DatacenterView {
@@ -58,6 +71,7 @@ impl From<Datacenter> for DatacenterView {
             holder,
             round_trip_seconds: round_trip.filter(|_| is_up).map(|took| took.as_secs_f64()),
             last_error,
+            dns_problem: None,
             servers: other
                 .servers
                 .into_iter()
@@ -111,7 +125,9 @@ impl DatacenterView {
             (DatacenterState::Up, true, Some(via)) => {
                 (Urgency::Warning, LinkProblem::Detour { name, via, why })
             }
-            (DatacenterState::Up, ..) => return None,
+            (DatacenterState::Up, ..) => {
+                (Urgency::Warning, LinkProblem::Dns { name, why: self.dns_problem? })
+            }
         };
         Some(Problem { urgency, cause: Cause::Link(cause) })
     }
@@ -127,6 +143,8 @@ pub enum LinkProblem {
     Detour { name: String, via: String, why: Option<String> },
     /// A datacenter to which only others have a link is down.
     Unreached { name: String, via: Option<String> },
+    /// Requests arrive, but those of DNS lack rights.
+    Dns { name: String, why: DnsProblem },
     /// The list of datacenters can't be read.
     Unreadable { why: String },
 }
@@ -150,6 +168,17 @@ impl std::fmt::Display for LinkProblem {
                 let via = via.as_deref().unwrap_or("any other");
                 return write!(f, "datacenter {name} is not reached through {via}");
             }
+            Self::Dns { name, why } => {
+                let why = match why {
+                    DnsProblem::Refused => "refuses its token",
+                    DnsProblem::Hidden => "hides its services or nodes",
+                };
+                return write!(
+                    f,
+                    "DNS of this agent finds no service in datacenter {name}, which {why}. Set acl.tokens.dns to a \
+                     token that may read both there"
+                );
+            }
             Self::Unreadable { why } => {
                 return write!(f, "the state of other datacenters can't be read: {why}");
             }
@@ -169,7 +198,7 @@ pub(crate) async fn read<S: Source>(
     if !versions.any(|version| version >= Feature::Datacenters.version()) {
         return Ok(Vec::new());
     }
-    match api.json("internal/datacenters", &[]).await {
+    match api.json("internal/datacenters", &[("dns", "")]).await {
         // With 403, `Problems` of the agent reports that the token lacks rights.
         Err(error) if matches!(S::status_of(&error), Some(403 | 404)) => Ok(Vec::new()),
         read => read.map_err(|error| LinkProblem::Unreadable { why: format!("{error:#}") }),

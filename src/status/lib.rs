@@ -17,7 +17,7 @@ mod servers;
 mod zookeeper;
 
 pub use cause::Cause;
-pub use datacenters::{DatacenterState, DatacenterView, LinkProblem};
+pub use datacenters::{DatacenterState, DatacenterView, DnsProblem, LinkProblem};
 pub use identity::{IdentityProblem, OwnIdentity};
 pub use problems::{Problem, Subject, Urgency};
 pub use report::{Report, Source};

@@ -174,3 +174,24 @@ const KEYS: &[Row] = &[
 async fn keyring() {
     run_table(KEYS).await;
 }
+
+const USAGE: &[Row] = &[
+    put("an instance", "/v1/catalog/register",
+        r#"{"Node":"a","Address":"a","Partition":"default","Service":{"Service":"db","Connect":{"Native":true}}}"#)
+        .returns(200, Json("true")),
+    put("another one", "/v1/catalog/register", r#"{"Node":"b","Address":"b","Service":{"Service":"db"}}"#)
+        .returns(200, Json("true")),
+    put("the node of a peer", "/v1/catalog/deregister", r#"{"Node":"b","PeerName":"other"}"#).returns(400, Any),
+    get("the instances of a peer", "/v1/health/service/db?peer=other").returns(400, Any),
+    get("the counts", "/v1/operator/usage?global").returns(200, Like(
+        r#"{"Usage":{"dc1":{"Nodes":3,"Services":2,"ServiceInstances":3,"BillableServiceInstances":2,
+        "ConnectServiceInstances":{"connect-native":1,"connect-proxy":0}}}}"#,
+    )),
+];
+
+#[tokio::test]
+async fn usage_counts_the_local_catalog() {
+    if !is_consul() {
+        run_table(USAGE).await;
+    }
+}

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, until};
+use crate::harness::{Agent, is_consul, until};
 
 use super::table::Expected::{Is, Json, Like, Starts};
 use super::table::{Row, get, put, run_table};
@@ -113,4 +113,29 @@ async fn a_critical_check_ends_its_sessions() {
         (refused.status, refused.text().as_str()),
         (500, "Check 'alive' is in critical state")
     );
+}
+
+const SESSION_CHECK: &[Row] = &[
+    put("a check that follows a session", "/v1/catalog/register",
+        r#"{"Node":"esm","Address":"esm","Check":{"Name":"alive","Type":"session","Definition":{"SessionName":"esm"}}}"#)
+        .returns(200, Json("true")),
+    put("a session of another name", "/v1/session/create", r#"{"Node":"esm","Name":"x","NodeChecks":["alive"]}"#)
+        .returns(500, Is("Check 'alive' is in critical state")),
+    put("its session", "/v1/session/create", r#"{"Node":"esm","Name":"esm","NodeChecks":["alive"]}"#)
+        .returns(200, Json(r#"{"ID":"*"}"#))
+        .saves(&[("a", "/ID")]),
+    get("it passes", "/v1/health/node/esm")
+        .returns(200, Like(r#"[{"Status":"passing","Type":"session","Definition":{"SessionName":"esm"}}]"#)),
+    put("a session that depends on it", "/v1/session/create", r#"{"Node":"esm","Name":"x","NodeChecks":["alive"]}"#)
+        .returns(200, Json(r#"{"ID":"*"}"#)),
+    put("the end of its session", "/v1/session/destroy/{a}", "").returns(200, Json("true")),
+    get("it fails", "/v1/health/node/esm").returns(200, Like(r#"[{"Status":"critical"}]"#)),
+    get("both sessions have ended", "/v1/session/node/esm").returns(200, Json("[]")),
+];
+
+#[tokio::test]
+async fn a_check_follows_its_session() {
+    if !is_consul() {
+        run_table(SESSION_CHECK).await;
+    }
 }

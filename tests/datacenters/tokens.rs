@@ -202,6 +202,74 @@ async fn without_replication_a_token_is_copied_on_use_and_a_new_leader_revokes_i
     until("the token is refused", LIMIT, is_refused).await;
 }
 
+#[tokio::test]
+async fn a_first_token_that_was_deleted_before_the_link_works_nowhere() {
+    if is_consul() {
+        return;
+    }
+    let (dc1, dc2) = start(1, &[DENY_BY_DEFAULT]).await;
+    let heir = create(&dc1, ROOT, &global("global-management")).await;
+    let first = send(&dc1, ROOT, "GET", "/v1/acl/token/self").await.json();
+    let path = format!("/v1/acl/token/{}", first["AccessorID"].as_str().unwrap());
+    assert_eq!(send(&dc1, &heir.secret, "DELETE", &path).await.text(), "true");
+    assert!(reads(&dc2, ROOT, "a").await);
+    dc2.link(&dc1).await;
+    wait_for_right(&dc2, ROOT, "a", false).await;
+    assert!(!reads(&dc1, ROOT, "a").await);
+}
+
+/// Starts the servers again with another primary.
+async fn with_primary(mut site: Site, primary: &str) -> Site {
+    site.kill().await;
+    let option = format!("primary_datacenter = \"{primary}\"");
+    let servers = site.cluster.servers.into_iter().map(|server| server.with_fragment(&option));
+    Site::of(&site.name, servers.collect()).started().await
+}
+
+#[tokio::test]
+async fn a_secondary_becomes_the_primary_and_the_former_one_follows_its_deletions() {
+    if is_consul() {
+        return;
+    }
+    let replication = format!(r#"acl {{ tokens {{ replication = "{ROOT}" }} }}"#);
+    let options = [DENY_BY_DEFAULT, COPIES_ALL, &replication];
+    let (mut dc1, dc2) = tokio::join!(Site::start("dc1", &options), Site::start("dc2", &options));
+    put(&dc1, ROOT, "acl/policy", &reading("app", "a")).await;
+    let kept = create(&dc1, ROOT, &global("app")).await;
+    let revoked = create(&dc1, ROOT, &global("app")).await;
+    let line = dc1.invite().await;
+    put(&dc2, SUDO, "internal/datacenter-link?unless-primary", &json!({"Line": line})).await;
+    assert!(dc1.run(&["datacenter", "ls"]).await.contains("No datacenter is linked"));
+    let text = dc2.run(&["datacenter", "link", &line]).await;
+    assert!(text.contains("will be the primary datacenter of dc2"), "{text}");
+    wait_for_problem(&dc2, None).await;
+    let first = async |site| send(site, ROOT, "GET", "/v1/acl/token/self").await.json();
+    assert_eq!(first(&dc2).await["AccessorID"], first(&dc1).await["AccessorID"]);
+
+    let has_warning = || async {
+        let (_, status) = dc2.command(&["status"]).await;
+        status.contains("finds no service in datacenter dc1").then_some(())
+    };
+    until("status reports DNS", LIMIT, has_warning).await;
+    put(&dc2, ROOT, "agent/token/dns", &json!({"Token": ROOT})).await;
+    assert_eq!(has_warning().await, None);
+
+    dc1.kill().await;
+    let dc2 = with_primary(dc2, "dc2").await;
+    let has_adopted = || async {
+        let state = send(&dc2, ROOT, "GET", "/v1/acl/replication").await.json();
+        (state["SourceDatacenter"] == "").then_some(())
+    };
+    until("the copies are adopted", LIMIT, has_adopted).await;
+    delete(&dc2, &revoked).await;
+
+    let dc1 = with_primary(dc1, "dc2").await;
+    wait_for_right(&dc1, &revoked.secret, "a", false).await;
+    wait_for_right(&dc1, &kept.secret, "a", true).await;
+    dc2.run(&["datacenter", "unlink", "dc1"]).await;
+    assert!(reads(&dc2, &kept.secret, "a").await && !reads(&dc2, &revoked.secret, "a").await);
+}
+
 /// A secure datacenter with tokens, and with a global token that deploys.
 async fn secure(name: &str) -> (Site, Token, tempfile::TempDir) {
     let own = format!("-datacenter={name}");

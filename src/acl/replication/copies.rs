@@ -82,6 +82,11 @@ impl Copies {
 }
 
 impl Table {
+    /// Whether the copies from a primary datacenter count here.
+    pub fn has_copies(&self) -> bool {
+        self.live_copies().is_some()
+    }
+
     /// Describes the copies. `differing` is that of the last batch.
     pub fn comparison(&self, with_tokens: bool, differing: &[u8]) -> Comparison {
         let ledger = &self.copies.ledger;

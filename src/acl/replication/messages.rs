@@ -66,6 +66,8 @@ pub struct Batch {
     pub differing: Vec<u8>,
     /// Whether records were left out because of the size.
     pub is_full: bool,
+    /// The lineage of the former primary of which this one has adopted a full copy.
+    pub adopted: Option<u64>,
     pub(super) lineage: u64,
     pub(super) items: Vec<Item>,
 }

@@ -12,13 +12,16 @@
 //! - `primary` answers.
 //! - `copies` keeps the copies apart from the secondary's own records, and `update` plans their writes.
 //! - `routing` decides which changes a secondary passes on, and `status` reports.
+//! - `adoption` makes a secondary the primary, and `superseded` removes the own tokens that a primary replaces.
 
+mod adoption;
 mod copies;
 mod ledger;
 mod messages;
 mod primary;
 mod routing;
 mod status;
+mod superseded;
 #[cfg(test)]
 mod tests;
 mod update;

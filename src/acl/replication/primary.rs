@@ -60,6 +60,11 @@ impl Table {
     }
 
     pub(crate) fn answer_secondary(&self, request: &CopyRequest) -> Told {
+        if self.copies.progress.adopted.is_some() && self.has_copies() {
+            return Told::Invalid(
+                "it is still adopting the tokens of the former primary".to_owned(),
+            );
+        }
         let Some(mut builder) = Builder::new(self) else {
             return Told::Invalid("its tokens are not prepared for links yet".to_owned());
         };
@@ -100,8 +105,13 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     fn new(table: &'a Table) -> Option<Self> {
         let lineage = table.linked.as_ref()?.lineage;
-        let batch =
-            Batch { index: table.index(), epoch: table.epoch_mark, lineage, ..Batch::default() };
+        let batch = Batch {
+            index: table.index(),
+            epoch: table.epoch_mark,
+            lineage,
+            adopted: table.copies.progress.replaced(),
+            ..Batch::default()
+        };
         Some(Self { table, batch, bytes: 0, added: BTreeSet::new() })
     }
 

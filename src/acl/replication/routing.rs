@@ -54,6 +54,7 @@ impl Table {
             }
             Change::PutRole(role) => has_role(&role.id),
             Change::DeleteRole(id) => has_role(id) || self.copies.is_orphan(ROLES, id),
+            Change::Auth(change) => self.is_auth_here(change, rights),
             Change::Bootstrap(_)
             | Change::Prepare(_)
             | Change::PrepareDns
@@ -97,6 +98,8 @@ impl Table {
             Change::DeletePolicy(id) => (POLICIES, id),
             Change::PutRole(role) => (ROLES, &role.id),
             Change::DeleteRole(id) => (ROLES, id),
+            // The first token was made at the primary.
+            Change::Bootstrap(_) => return self.has_copies(),
             _ => return false,
         };
         self.live_copies().is_some()

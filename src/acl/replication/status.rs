@@ -1,7 +1,7 @@
 //! How the copying goes. The leader stores that when it changes, so that each server can report it.
 
 use base::model::{ACL_PREFIX, Index, KvOp, KvVerb};
-use client::Record as _;
+use client::{Record as _, Secret};
 use serde::{Deserialize, Serialize};
 
 use super::copies::PROGRESS;
@@ -23,6 +23,23 @@ pub(super) struct Progress {
     last_error: Option<u64>,
     /// Why the last attempt has failed.
     error: Option<String>,
+    /// Whether the last success has covered all global tokens.
+    has_all_tokens: bool,
+    /// The lineage of the former primary whose records this datacenter has adopted.
+    pub(super) adopted: Option<u64>,
+    /// The secret of the configured first token, if this datacenter has made it while it waited for its primary.
+    pub(super) provisional: Option<Secret>,
+}
+
+impl Progress {
+    pub(super) fn after_adoption(&self, lineage: u64) -> Self {
+        Self { adopted: Some(lineage), has_all_tokens: self.has_all_tokens, ..Self::default() }
+    }
+
+    /// The former primary whose tokens this datacenter replaces. Without a full copy, that one has to keep them.
+    pub(super) fn replaced(&self) -> Option<u64> {
+        self.adopted.filter(|_| self.has_all_tokens)
+    }
 }
 
 /// The state of the copying of tokens.
@@ -36,7 +53,7 @@ pub struct Replication {
     pub is_running: bool,
     /// Whether all global tokens are copied, and not only those that are used here.
     pub copies_tokens: bool,
-    /// The primary datacenter.
+    /// The primary datacenter. Without one, the datacenter whose copies still count.
     pub source: String,
     /// Its index when the copies were last complete.
     pub index: Index,
@@ -55,12 +72,16 @@ impl Table {
             return Replication::default();
         }
         let Some(primary) = primary else {
-            let problem = self.live_copies().and(self.copies.source()).map(|source| {
-                format!("the tokens from {source} still work, but get no changes. Set primary_datacenter, or unlink {source}")
+            let source = self.live_copies().and(self.copies.source());
+            let own = &self.settings().datacenter;
+            let problem = source.map(|source| {
+                format!("the tokens from {source} still work, but get no changes. Set primary_datacenter on all servers: \
+                         to {source}, or to {own} to make this datacenter the primary")
             });
-            return Replication { problem, ..Replication::default() };
+            let source = source.unwrap_or_default().to_owned();
+            return Replication { source, problem, ..Replication::default() };
         };
-        let Progress { index, last_success, last_error, error } = self.copies.progress.clone();
+        let Progress { index, last_success, last_error, error, .. } = self.copies.progress.clone();
         let is_running = self.has_link(primary);
         let error = match (is_running, self.links.is_empty()) {
             (true, _) => error,
@@ -98,12 +119,20 @@ impl Table {
     pub fn record_attempt(
         &self,
         result: Result<Index, &impl std::error::Error>,
+        has_all_tokens: bool,
         now: u64,
     ) -> Option<KvOp> {
         let old = &self.copies.progress;
         let (new, last) = match result {
             Ok(index) => (
-                Progress { index, last_success: Some(now), error: None, ..old.clone() },
+                Progress {
+                    index,
+                    last_success: Some(now),
+                    error: None,
+                    adopted: None,
+                    has_all_tokens,
+                    ..old.clone()
+                },
                 old.last_success,
             ),
             Err(error) => {
@@ -116,6 +145,7 @@ impl Table {
             }
         };
         let is_due = last.is_none_or(|at| now.abs_diff(at) >= REFRESH);
+        let is_due = is_due || new.has_all_tokens != old.has_all_tokens;
         (is_due || new.index != old.index || new.error != old.error).then(|| KvOp {
             key: [ACL_PREFIX, COPIES, PROGRESS].concat(),
             verb: KvVerb::Set { value: new.encode(None), flags: 0 },

@@ -13,7 +13,7 @@ const READS: &str = r#"key_prefix "" { policy = "read" }"#;
 const DEPLOYS: &str = r#"deploy = "write""#;
 
 impl Store {
-    fn linked(mut self) -> Self {
+    pub(crate) fn linked(mut self) -> Self {
         self.table.set_links(["other".to_owned()].into(), Index(self.index));
         self.apply(&Change::Prepare(None), NOW);
         self
@@ -34,7 +34,7 @@ impl Store {
     }
 
     /// Returns the number of records in each batch.
-    fn copy(&mut self, primary: &Self) -> Vec<usize> {
+    pub(crate) fn copy(&mut self, primary: &Self) -> Vec<usize> {
         let (mut sizes, mut differing) = (Vec::new(), Vec::new());
         while sizes.is_empty() || !differing.is_empty() {
             let batch =
@@ -77,7 +77,7 @@ fn ten_thousand_tokens_come_in_batches_and_a_change_costs_one_record() {
     let (mut primary, mut secondary) = pair();
     let tokens: Vec<_> = (0..10_000).map(|_| primary.token("app", 0, NOW)).collect();
     let sizes = secondary.copy(&primary);
-    assert_eq!((sizes.len(), sizes.iter().sum::<usize>()), (11, 10_003));
+    assert_eq!((sizes.len(), sizes.iter().sum::<usize>()), (11, 10_004));
     primary.apply(&Change::DeleteToken(tokens[0].accessor.clone()), NOW);
     assert_eq!(secondary.copy(&primary), [0, 1]);
     assert!(!secondary.allows(&tokens[0], Key, Read) && secondary.allows(&tokens[1], Key, Read));
@@ -207,4 +207,76 @@ fn a_confined_token_cannot_widen_a_trusted_one_through_a_role() {
             "{change:?}"
         );
     }
+}
+
+#[test]
+fn adoption_keeps_all_rights_at_each_step_and_adds_none() {
+    let (mut primary, mut secondary) = pair();
+    primary.policy("all", r#"deploy = "write" acl = "write""#);
+    let manager = primary.token("all", 0, NOW);
+    let tokens: Vec<_> = (0..200).map(|_| primary.token("app", 0, NOW)).collect();
+    let own_policy = secondary.policy("app", DEPLOYS);
+    secondary.copy(&primary);
+    let deployer = secondary.local_token(&["app"]);
+    let borrower = secondary.local_token(&["all"]);
+    let bootstrap = Change::Bootstrap(client::Secret::default());
+    assert!(matches!(secondary.apply(&bootstrap, NOW), Told::Invalid(_)));
+    for _ in 0..4 {
+        secondary.write(secondary.table.adopt_copies());
+        assert!(tokens.iter().all(|token| secondary.allows(token, Key, Read)));
+        assert!(secondary.allows(&deployer, Deploy, Write));
+        for token in [&manager, &borrower] {
+            assert!(secondary.allows(token, Acl, Write) && !secondary.allows(token, Deploy, Write));
+        }
+        let answer = secondary.table.answer_secondary(&CopyRequest::Epoch(None));
+        assert_eq!(matches!(answer, Told::Invalid(_)), secondary.table.has_copies());
+    }
+    secondary.table.set_links([].into(), Index(secondary.index));
+    assert!(tokens.iter().all(|token| secondary.allows(token, Key, Read)));
+    assert!(plan(&secondary.table, Actor::Server, &bootstrap, NOW).is_err());
+    let named = secondary.table.policies().filter(|policy| policy.record.name == "app");
+    assert_eq!(named.map(|policy| &policy.record.id).collect::<Vec<_>>(), [&own_policy]);
+}
+
+#[test]
+fn a_first_token_ends_if_the_primary_deletes_it_or_if_it_was_provisional() {
+    let (mut primary, mut secondary) = pair();
+    let shared = primary.token("app", 0, NOW);
+    let [provisional, own] = ["a", "b"].map(|secret| client::Secret(secret.to_owned()));
+    secondary.write(secondary.table.mark_provisional(&provisional));
+    let secrets = [shared.secret, provisional, own];
+    for secret in &secrets {
+        secondary.apply(&Change::Prepare(Some(secret.clone())), NOW);
+    }
+    let settle = |store: &mut Store| {
+        store.write(store.table.remove_superseded_tokens(None));
+        secrets.each_ref().map(|secret| store.table.has_secret(secret))
+    };
+    assert_eq!(settle(&mut secondary), [true, true, true]);
+    secondary.copy(&primary);
+    assert_eq!(settle(&mut secondary), [true, false, true]);
+    primary.apply(&Change::DeleteToken(shared.accessor), NOW);
+    secondary.copy(&primary);
+    assert_eq!(settle(&mut secondary), [false, false, true]);
+}
+
+#[test]
+fn the_way_back_to_the_first_primary_restores_no_old_right() {
+    let (mut east, mut west) = pair();
+    let id = east.policy("ops", r#"acl = "write""#);
+    let narrowed = east.token("ops", 0, NOW);
+    let emptied = east.token("app", 0, NOW);
+    west.copy(&east);
+    west.write(west.table.adopt_copies());
+    assert_eq!(west.answer(&CopyRequest::Epoch(None)).adopted, None, "no full copy was recorded");
+    let rules = r#"acl = "read""#.to_owned();
+    west.apply(
+        &Change::PutPolicy(Policy { id, name: "ops".to_owned(), rules, ..Policy::default() }),
+        NOW,
+    );
+    west.apply(&Change::DeletePolicy(emptied.grants.policies[0].id.clone()), NOW);
+    east.copy(&west);
+    east.write(east.table.adopt_copies());
+    assert!(east.allows(&narrowed, Acl, Read) && !east.allows(&narrowed, Acl, Write));
+    assert!(!east.allows(&emptied, Key, Read));
 }

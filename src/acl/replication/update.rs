@@ -203,17 +203,17 @@ impl Table {
 }
 
 /// Builds one transaction.
-struct Writer<'a> {
+pub(super) struct Writer<'a> {
     table: &'a Table,
     operations: Vec<KvOp>,
     bytes: usize,
-    revokes: bool,
+    pub(super) revokes: bool,
     has_removed: bool,
     used: OnceCell<BTreeSet<String>>,
 }
 
 impl<'a> Writer<'a> {
-    fn new(table: &'a Table) -> Self {
+    pub(super) fn new(table: &'a Table) -> Self {
         Self {
             table,
             operations: Vec::new(),
@@ -224,20 +224,27 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.operations.len() + OPERATIONS_SPARE <= TXN_OPS_MAX && self.bytes < BATCH_BYTES
     }
 
-    fn push(&mut self, folder: &str, name: &str, verb: KvVerb) {
+    pub(super) fn push(&mut self, folder: &str, name: &str, verb: KvVerb) {
         self.operations.push(KvOp { key: [ACL_PREFIX, folder, name].concat(), verb });
     }
 
-    fn set(&mut self, name: &str, value: Bytes) {
+    pub(super) fn set(&mut self, name: &str, value: Bytes) {
         self.bytes += value.len();
         self.push(COPIES, name, KvVerb::Set { value, flags: 0 });
     }
 
-    fn remove(&mut self, name: &str) {
+    /// Writes an own record.
+    pub(super) fn set_own(&mut self, (name, value): (String, Bytes)) {
+        self.bytes += value.len();
+        self.push("", &name, KvVerb::Set { value, flags: 0 });
+        self.revokes = true;
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
         self.push(COPIES, name, KvVerb::Delete);
         (self.revokes, self.has_removed) = (true, true);
     }
@@ -277,7 +284,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn finish(mut self) -> Vec<KvOp> {
+    pub(super) fn finish(mut self) -> Vec<KvOp> {
         if self.revokes {
             self.push("", EPOCH, touch());
         }

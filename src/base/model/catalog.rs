@@ -177,6 +177,8 @@ pub enum CheckKind {
     H2ping,
     /// A copy of the status of another instance or node.
     Alias,
+    /// Follows the sessions of its node that have [a name](Check::session_name). The servers set its status.
+    Session,
 }
 
 impl CheckKind {
@@ -194,6 +196,7 @@ impl CheckKind {
             Self::Grpc => "grpc",
             Self::H2ping => "h2ping",
             Self::Alias => "alias",
+            Self::Session => "session",
         }
     }
 }
@@ -211,7 +214,8 @@ pub struct CheckDefinition {
     pub method: String,
     /// The HTTP headers, each with its values.
     pub header: BTreeMap<String, Vec<String>>,
-    /// The HTTP request's body.
+    /// The HTTP request's body. A session check keeps the name of its session here, because the fields are the
+    /// stored format.
     pub body: String,
     /// Whether the check accepts any TLS certificate.
     pub tls_skip_verify: bool,
@@ -257,6 +261,13 @@ pub struct Check {
     pub create: Index,
     /// The index of the command that last changed it.
     pub modify: Index,
+}
+
+impl Check {
+    /// The name of the session that this check follows, if it is a session check.
+    pub fn session_name(&self) -> Option<&str> {
+        (self.kind == CheckKind::Session).then_some(self.definition.body.as_str())
+    }
 }
 
 /// A service instance with its node and with all checks that decide its health: the checks of the

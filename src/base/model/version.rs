@@ -7,6 +7,7 @@
 use super::command::Command;
 use super::member::{Member, MemberStatus};
 use super::space::Space;
+use super::{Check, TxnOp};
 
 /// The version of this program as a server.
 pub const SERVER_VERSION: u32 = 10;
@@ -44,6 +45,14 @@ pub enum Feature {
     SlowServers,
     /// Histories of backups, with their numbers, their damage and their tests.
     BackupHistories,
+    /// Auth methods, binding rules, and the tokens of logins.
+    AuthMethods,
+    /// Entries of the log that are larger than earlier versions accept.
+    LargeEntries,
+    /// Checks that follow a session.
+    SessionChecks,
+    /// Changes of ZooKeeper's servers that not all files know of, and the recovery of an ensemble.
+    DynamicEnsemble,
 }
 
 impl Feature {
@@ -59,7 +68,12 @@ impl Feature {
             Self::Spaces => 7,
             Self::Datacenters => 8,
             Self::ZooKeeper => 9,
-            Self::SlowServers | Self::BackupHistories => 10,
+            Self::SlowServers
+            | Self::BackupHistories
+            | Self::AuthMethods
+            | Self::LargeEntries
+            | Self::SessionChecks
+            | Self::DynamicEnsemble => 10,
         }
     }
 
@@ -91,7 +105,21 @@ impl Command {
     /// What a server needs to read this command, with all its fields. `None` if every release can.
     #[deny(clippy::wildcard_enum_match_arm)]
     pub fn needs(&self) -> Option<Feature> {
+        let follows = |check: &Check| check.session_name().is_some();
+        let names_follower =
+            |operation: &TxnOp| matches!(operation, TxnOp::Check { check, .. } if follows(check));
         match self {
+            Self::Register(records) if records.checks.iter().any(follows) => {
+                Some(Feature::SessionChecks)
+            }
+            Self::Restore(records) | Self::RestorePart { records, .. }
+                if records.checks.iter().any(follows) =>
+            {
+                Some(Feature::SessionChecks)
+            }
+            Self::Txn(operations) if operations.iter().any(names_follower) => {
+                Some(Feature::SessionChecks)
+            }
             Self::ClusterId(_) => Some(Feature::ClusterId),
             Self::RestoreAll { .. } => Some(Feature::Identities),
             Self::SessionCreate(spec) if spec.id.is_lease() => Some(Feature::Identities),

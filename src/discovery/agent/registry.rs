@@ -489,7 +489,7 @@ fn has_task(kind: CheckKind) -> bool {
         | CheckKind::Grpc
         | CheckKind::H2ping
         | CheckKind::Alias => true,
-        CheckKind::None | CheckKind::Maintenance => false,
+        CheckKind::None | CheckKind::Maintenance | CheckKind::Session => false,
     }
 }
 

@@ -126,7 +126,8 @@ impl Scripts {
             | CheckKind::Udp
             | CheckKind::Grpc
             | CheckKind::H2ping
-            | CheckKind::Alias => false,
+            | CheckKind::Alias
+            | CheckKind::Session => false,
         };
         let allowed = match self {
             Self::Off => false,

@@ -51,7 +51,8 @@ pub fn decode_service(value: &Value, format: RecordFormat) -> Result<Service, De
     };
     let service = super::with_mesh(service, fields.take("Proxy"), fields.take("Connect"))?;
     fields.ignore(format.ignored());
-    fields.ignore(&["Partition", "SocketPath", "PeerName", "Locality"]);
+    fields.refuse_places(&["Partition", "PeerName"])?;
+    fields.ignore(&["SocketPath", "Locality"]);
     fields.ignore(&["CreateIndex", "ModifyIndex", "Datacenter", "ContentHash"]);
     fields.finish()?;
     Ok(service)
@@ -73,8 +74,14 @@ pub fn decode_check(value: &Value, node: &str, format: RecordFormat) -> Result<C
     let id = fields.string("CheckID")?;
     let name = fields.string("Name")?;
     let named = fields.string("Node")?;
-    let definition = decode_check_definition(&mut fields, format)?;
+    let mut definition = decode_check_definition(&mut fields, format)?;
     let kind = check_kind(&fields.string("Type")?, &definition);
+    if kind == CheckKind::Session
+        && let Some(value) = fields.take("Definition")
+    {
+        definition.body =
+            Fields::plain(value, "structs.HealthCheckDefinition")?.string("SessionName")?;
+    }
     let check = Check {
         node: if named.is_empty() { node.to_owned() } else { named },
         id: if id.is_empty() { name.clone() } else { id },
@@ -90,8 +97,8 @@ pub fn decode_check(value: &Value, node: &str, format: RecordFormat) -> Result<C
         ..Check::default()
     };
     fields.ignore(format.ignored());
-    fields.ignore(&["Partition", "PeerName", "ExposedPort"]);
-    fields.ignore(&["CreateIndex", "ModifyIndex"]);
+    fields.refuse_places(&["Partition", "PeerName"])?;
+    fields.ignore(&["ExposedPort", "CreateIndex", "ModifyIndex"]);
     fields.finish()?;
     Ok(check)
 }
@@ -108,6 +115,7 @@ fn check_kind(name: &str, definition: &CheckDefinition) -> CheckKind {
         "grpc" => CheckKind::Grpc,
         "h2ping" => CheckKind::H2ping,
         "alias" => CheckKind::Alias,
+        "session" => CheckKind::Session,
         _ if !definition.http.is_empty() => CheckKind::Http,
         _ if !definition.tcp.is_empty() => CheckKind::Tcp,
         _ if definition.ttl_ms > 0 => CheckKind::Ttl,

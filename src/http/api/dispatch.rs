@@ -197,7 +197,8 @@ fn dispatch(
     let Some(params) = Params::parse(head.uri.query()) else {
         return answered(Ok(Output::empty().status(StatusCode::INTERNAL_SERVER_ERROR)));
     };
-    if let Err(failure) = head::refuse_namespace(route, &head.headers, &params) {
+    let served = head::refuse_unserved(&head.headers, &params);
+    if let Err(failure) = head::refuse_namespace(route, &head.headers, &params).and(served) {
         return answered(Err(failure));
     }
     path.drain(..route.len()); // the path begins with its route

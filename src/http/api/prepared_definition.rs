@@ -115,7 +115,7 @@ fn service(value: &Value) -> Result<(PreparedService, i64), String> {
         service_meta: pairs(&mut fields, "ServiceMeta")?,
         connect: fields.boolean("Connect")?,
     };
-    fields.ignore(&["Namespace", "Partition"]);
+    fields.refuse_places(&["Namespace", "Partition"])?;
     failover.finish()?;
     fields.finish()?;
     Ok((service, nearest))

@@ -53,7 +53,7 @@ impl Wan {
         let links = Datacenters::start(options, core.role.client(), core.members.clone(), host);
         replica.set_links(Some(Arc::new(links.clone())));
         let mut primary = links.direct_client();
-        if config.wan.primary_datacenter != config.datacenter {
+        if config.wan.names_primary || config.wan.primary_datacenter != config.datacenter {
             primary = primary.in_datacenter(&config.wan.primary_datacenter);
         }
         tasks.spawn_until_shutdown(replica.copy_tokens(

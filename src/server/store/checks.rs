@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use base::model::{Check, CheckStatus, CheckUpdate, Service};
+use base::model::{Check, CheckStatus, CheckUpdate, Service, SessionId, SessionSpec};
 
 use super::sessions;
 use super::step::Step;
@@ -13,17 +13,25 @@ use super::tables::{Row, fold};
 ///
 /// The check's node must exist. If the check names a service instance, this instance must exist
 /// too.
-pub(crate) fn put(step: &mut Step<'_>, mut check: Check) {
+pub(crate) fn put(step: &mut Step<'_>, check: Check) {
+    for id in replace(step, check) {
+        sessions::end(step, id);
+    }
+}
+
+/// Stores a check, and returns the sessions that have to end because it fails.
+fn replace(step: &mut Step<'_>, mut check: Check) -> Vec<SessionId> {
     let node = fold(&check.node);
     let before = step.tables.catalog.check(&node, &check.id).map(Arc::clone);
     if let Some(before) = &before {
         check.create = before.create;
         check.modify = before.modify;
         if **before == check {
-            return;
+            return Vec::new();
         }
         if **before == (Check { output: before.output.clone(), ..check.clone() }) {
-            return store(step, check);
+            store(step, check);
+            return Vec::new();
         }
     } else {
         check.create = step.index;
@@ -36,9 +44,30 @@ pub(crate) fn put(step: &mut Step<'_>, mut check: Check) {
         step.touch_check(before);
     }
     step.touch_check(&check);
-    if failed {
-        sessions::end_bound_to_check(step, &node, &id);
-    }
+    if failed { step.tables.sessions.of_check(&node, &id) } else { Vec::new() }
+}
+
+/// Whether a check follows this session of its node.
+pub(crate) fn follows(check: &Check, session: &SessionSpec) -> bool {
+    check.session_name() == Some(&session.name) && !session.id.is_lease()
+}
+
+/// Updates the checks that follow a session which has just begun or ended. Returns the sessions that have to end
+/// with it. Source: Consul 1.21, checks of the type `session`.
+pub(crate) fn follow_session(step: &mut Step<'_>, session: &SessionSpec) -> Vec<SessionId> {
+    let Some(record) = step.tables.catalog.node(&fold(&session.node)) else { return Vec::new() };
+    let (status, state) = match step.tables.sessions.get(session.id) {
+        Some(_) => (CheckStatus::Passing, "in force"),
+        None => (CheckStatus::Critical, "is invalid"),
+    };
+    let updated = |check: &Arc<Check>| Check {
+        status: status.clone(),
+        output: format!("Session '{}' {state}", session.id),
+        ..Check::clone(check)
+    };
+    let following = record.checks.values().filter(|check| follows(check, session));
+    let checks: Vec<Check> = following.map(updated).collect();
+    checks.into_iter().flat_map(|check| replace(step, check)).collect()
 }
 
 /// Stores a check without a change of any index.

@@ -11,9 +11,9 @@ use base::model::{
     SessionSpec, Topic,
 };
 
-use super::prepared;
 use super::step::Step;
 use super::tables::{Row, Tables, fold};
+use super::{checks, prepared};
 
 /// Creates a session. If the id exists already, this is a repeated request, and nothing changes.
 pub(crate) fn create(step: &mut Step<'_>, spec: &SessionSpec) -> Reply {
@@ -32,11 +32,12 @@ pub(crate) fn create(step: &mut Step<'_>, spec: &SessionSpec) -> Reply {
     }
     session.deadline = deadline(&session, step.clock());
     step.put_session(session);
+    checks::follow_session(step, spec);
     Reply::Session(spec.id)
 }
 
 /// The reason why a session cannot be created. Its node and checks must exist, and no check may be
-/// critical.
+/// critical, unless this session makes it pass.
 fn refusal(tables: &Tables, session: &Session) -> Option<Refusal> {
     let node = fold(&session.spec.node);
     if tables.catalog.node(&node).is_none() && !session.spec.id.is_lease() {
@@ -44,7 +45,9 @@ fn refusal(tables: &Tables, session: &Session) -> Option<Refusal> {
     }
     session.bound_checks().find_map(|id| match tables.catalog.check(&node, id) {
         None => Some(Refusal::SessionCheckMissing(id.to_owned())),
-        Some(check) if check.status == CheckStatus::Critical => {
+        Some(check)
+            if check.status == CheckStatus::Critical && !checks::follows(check, &session.spec) =>
+        {
             Some(Refusal::SessionCheckCritical(id.to_owned()))
         }
         Some(_) => None,
@@ -78,10 +81,21 @@ pub(crate) fn expire(step: &mut Step<'_>, id: SessionId, sequence: u64) {
 }
 
 /// Ends a session: its keys are released or deleted, their lock delays begin, and its prepared
-/// queries are deleted.
+/// queries are deleted. The checks that follow it fail.
 pub(crate) fn end(step: &mut Step<'_>, id: SessionId) {
-    let Some(session) = step.tables.sessions.get(id).map(Arc::clone) else { return };
-    step.touch_session(&session);
+    // Such a check may end further sessions. Clients choose the length of that chain, so this is no recursion.
+    let mut ending = vec![id];
+    while let Some(id) = ending.pop() {
+        if let Some(session) = step.tables.sessions.get(id).map(Arc::clone) {
+            remove(step, &session);
+            ending.extend(checks::follow_session(step, &session.spec));
+        }
+    }
+}
+
+fn remove(step: &mut Step<'_>, session: &Session) {
+    let id = session.spec.id;
+    step.touch_session(session);
     step.tables.sessions.remove(id);
     let delay = Duration::from_millis(session.spec.lock_delay_ms).min(LOCK_DELAY_MAX);
     let until = step.clock().after(delay);

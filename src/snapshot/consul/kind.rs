@@ -25,6 +25,10 @@ pub(super) enum Kind {
     Policy,
     /// An ACL role.
     Role,
+    /// An auth method.
+    AuthMethod,
+    /// A binding rule of an auth method.
+    BindingRule,
     /// The mark that ACLs were bootstrapped, as old versions wrote it.
     Bootstrap,
     /// The last index of a table. One of them is that mark.
@@ -54,6 +58,12 @@ pub(super) const INVALID_CHECK: Kind =
 /// A session that depends on a check of a service that is left out. Its locks are released.
 pub(super) const ENDED_SESSION: Kind =
     Kind::LeftOut("session of such a service", "sessions of such services");
+/// The copies from a peer. As local records, they would get the traffic for local services.
+pub(super) const PEER_NODE: Kind = Kind::LeftOut("node of a peer", "nodes of peers");
+pub(super) const PEER_SERVICE: Kind = Kind::LeftOut("instance of a peer", "instances of peers");
+/// A prepared query that would find local instances instead of those of a peer.
+pub(super) const PEER_QUERY: Kind =
+    Kind::LeftOut("prepared query for a peer", "prepared queries for peers");
 /// A server of the old cluster.
 pub(super) const OLD_SERVER: Kind =
     Kind::LeftOut("instance of \"consul\"", "instances of \"consul\"");
@@ -95,13 +105,13 @@ pub(super) fn kind(byte: u8) -> Option<Kind> {
         14 => Kind::LeftOut("CA provider state", "CA provider states"),
         15 => Kind::LeftOut("CA configuration", "CA configurations"),
         22 => Kind::LeftOut("config entry", "config entries"),
-        25 => Kind::LeftOut("ACL binding rule", "ACL binding rules"),
-        27 => Kind::LeftOut("ACL auth method", "ACL auth methods"),
+        25 => Kind::BindingRule,
+        27 => Kind::AuthMethod,
         30 => Kind::LeftOut("federation state", "federation states"),
         32 | 33 | 43 => Kind::LeftOut("virtual IP", "virtual IPs"),
         35 => Kind::LeftOut("peering", "peerings"),
-        37 => Kind::LeftOut("peering trust bundle", "peering trust bundles"),
-        39 => Kind::LeftOut("peering secret", "peering secrets"),
+        38 => Kind::LeftOut("peering trust bundle", "peering trust bundles"),
+        40 => Kind::LeftOut("peering secret", "peering secrets"),
         42 => Kind::LeftOut("resource", "resources"),
         _ => return None,
     })

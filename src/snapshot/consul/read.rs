@@ -11,8 +11,10 @@ use serde_json::Value;
 
 use super::kind::{
     ENDED_SESSION, INVALID_CHECK, INVALID_KEY, INVALID_QUERY, INVALID_RULES, INVALID_SERVICE,
-    INVALID_SESSION, INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, kind,
+    INVALID_SESSION, INVALID_TEMPLATE, Kind, LeftOut, OLD_SERVER, PEER_NODE, PEER_QUERY,
+    PEER_SERVICE, kind,
 };
+use super::logins::Logins;
 use super::msgpack::{self, Packed, PackedExt as _, Unreadable};
 use super::record::{indexes, key, prepared_query, session, template_error};
 use super::{mesh, tokens};
@@ -137,6 +139,7 @@ fn read_value(bytes: &[u8]) -> Result<(Packed<'_>, &[u8]), String> {
 struct Import {
     backup: Backup,
     left_out: LeftOut,
+    logins: Logins,
     /// The names of nodes that ran an agent.
     agents: BTreeSet<String>,
     /// The node and the id of each service that is left out with its checks.
@@ -156,6 +159,9 @@ impl Import {
                 Some(session) => self.backup.sessions.push(session),
                 None => self.left_out.add(INVALID_SESSION),
             },
+            Kind::Query if is_set(&record.to_json()["Service"]["Peer"]) => {
+                self.left_out.add(PEER_QUERY);
+            }
             Kind::Query => match prepared_query(&record.to_json())? {
                 Some(query) => match template_error(&query) {
                     Some(why) => self
@@ -173,6 +179,12 @@ impl Import {
                 }
             }
             Kind::Role => self.acl(tokens::role(record)),
+            Kind::AuthMethod => {
+                self.backup.kv.extend(self.logins.method(record, &mut self.left_out));
+            }
+            Kind::BindingRule => {
+                self.backup.kv.extend(self.logins.rule(record, &mut self.left_out));
+            }
             Kind::Bootstrap => self.backup.kv.push(tokens::bootstrap(record)),
             Kind::Index => self.backup.kv.extend(tokens::bootstrap_of_index(record)),
             Kind::Bookkeeping => {}
@@ -192,6 +204,15 @@ impl Import {
     /// registrations of its instances and checks.
     fn registration(&mut self, record: &Packed<'_>) -> Result<(), String> {
         let value = record.to_json();
+        let parts = [&value, &value["Service"], &value["Check"]];
+        if parts.iter().any(|part| is_set(&part["PeerName"])) {
+            if value["Service"].is_object() {
+                self.left_out.add(PEER_SERVICE);
+            } else if value["Check"].is_null() {
+                self.left_out.add(PEER_NODE);
+            }
+            return Ok(());
+        }
         let mut fields = Fields::of(&value, "structs.RegisterRequest")?;
         let node = Node {
             id: fields.string("ID")?.to_lowercase(),
@@ -255,7 +276,8 @@ impl Import {
     /// Removes the ids of nodes that ran an agent, the service instances of the old cluster's
     /// servers, and what belongs to refused records.
     fn finish(self) -> (Backup, LeftOut) {
-        let Self { mut backup, mut left_out, agents, refused } = self;
+        let Self { mut backup, mut left_out, logins, agents, refused } = self;
+        logins.finish(&mut left_out);
         let is_refused =
             |node: &str, id: &str| refused.contains(&(node.to_owned(), id.to_lowercase()));
         let removed = backup.checks.extract_if(.., |one| is_refused(&one.node, &one.service_id));
@@ -283,6 +305,10 @@ impl Import {
         });
         (backup, left_out)
     }
+}
+
+fn is_set(text: &Value) -> bool {
+    text.as_str().is_some_and(|text| !text.is_empty())
 }
 
 /// Returns the object with only the fields in `names`, and with mesh settings as the API shows
@@ -436,6 +462,23 @@ mod tests {
         assert_eq!((left_out.to_string().as_str(), backup.prepared.len()), (want, 1));
         assert_eq!((backup.nodes[0].id.as_str(), backup.services.len()), ("", 0));
         assert_eq!(backup.checks.len(), 1);
+    }
+
+    #[test]
+    fn a_peer_with_the_same_names_adds_nothing_to_the_catalog() {
+        let mut records = vec![(35, json!({})), (38, json!({})), (40, json!({}))];
+        for (peer, port) in [("other", 1), ("", 2)] {
+            let node = with(node("n"), "PeerName", json!(peer));
+            let service = json!({"Service": "db", "Port": port, "PeerName": peer});
+            records.push((0, node.clone()));
+            records.push((0, with(node.clone(), "Service", service)));
+            records.push((0, with(node, "Check", json!({"CheckID": "c", "PeerName": peer}))));
+        }
+        let (backup, left_out) = read(&state(&records)).unwrap();
+        assert_eq!([backup.nodes.len(), backup.services.len(), backup.checks.len()], [1; 3]);
+        assert_eq!(backup.services[0].port, 2);
+        let want = "1 instance of a peer, 1 node of a peer, 1 peering, 1 peering secret, 1 peering trust bundle";
+        assert_eq!(left_out.to_string(), want);
     }
 
     #[test]

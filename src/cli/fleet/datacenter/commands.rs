@@ -1,5 +1,7 @@
 //! The commands `datacenter invite`, `link`, `ls` and `unlink`.
 
+use std::io::{self, IsTerminal as _};
+
 use anyhow::{Context as _, Result, bail};
 use base::go_format::format_duration;
 use cli_base::columns::{row, shown, table};
@@ -12,6 +14,7 @@ use serde_json::{Value, json};
 use status::DatacenterView;
 
 use super::pasted;
+use crate::volume::confirm;
 
 /// Links this cluster to other datacenters.
 #[derive(Debug, clap::Subcommand)]
@@ -45,6 +48,9 @@ pub(crate) struct Invite {
 pub(crate) struct Link {
     #[command(flatten)]
     target: Target,
+    /// Do not ask if the other datacenter becomes the primary. Without a terminal, there is no question.
+    #[arg(long)]
+    yes: bool,
     #[arg(value_name = "LINE")]
     args: Vec<String>,
 }
@@ -87,6 +93,8 @@ struct Invitation {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Linked {
+    /// The address of a datacenter that would become the primary. There is no link yet then.
+    new_primary: Option<String>,
     name: String,
     datacenter: String,
     requires_tokens: bool,
@@ -149,10 +157,22 @@ impl Link {
             "There is no line. \"portolan datacenter invite\" prints one in the other datacenter",
         )?;
         let body = serde_json::to_vec(&json!({"Line": line}))?;
-        let answer = api.put("internal/datacenter-link", &[], body).await;
-        let Linked { name, datacenter, requires_tokens } =
+        let answer =
+            api.put("internal/datacenter-link", &[("unless-primary", "")], body.clone()).await;
+        let Linked { new_primary, name, datacenter, requires_tokens } =
             answer.context("Error linking")?.json()?;
         let name = shown(&name);
+        if let Some(address) = new_primary {
+            console.print_error(format_args!(
+                "{name} at {address} will be the primary datacenter of {datacenter}, because primary_datacenter has that name.\n\
+                 Its global tokens will work here, and it will get the token for replication."
+            ))?;
+            if !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+                confirm("Is that the right cluster?", console)?;
+            }
+            console.flush()?;
+            api.put("internal/datacenter-link", &[], body).await.context("Error linking")?;
+        }
         console.print(format_args!(
             "Linked {datacenter} and {name}. Try \"portolan catalog services -datacenter={name}\"."
         ))?;
@@ -191,12 +211,13 @@ impl Unlink {
         // The route fails in a datacenter without access control.
         if !self.yes
             && let Ok(copying) = api.get_json::<Value>("acl/replication", &[]).await
-            && copying["Running"] == true
+            && (copying["Running"] == true || copying["Enabled"] == false)
             && copying["SourceDatacenter"] == name.as_str()
         {
             bail!(
                 "{name} is the primary datacenter. Its tokens and policies work here while it is down, but not \
-                 without the link.\nGive your clients local tokens first. Then run \"portolan datacenter unlink -yes {name}\""
+                 without the link.\nTo keep them, first set primary_datacenter to the name of this datacenter on all \
+                 its servers, and restart these.\nTo end them, run \"portolan datacenter unlink -yes {name}\""
             );
         }
         api.delete(ApiPath::named("internal/datacenter/", &name), &[]).await?;

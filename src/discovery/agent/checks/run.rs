@@ -269,9 +269,11 @@ impl Checker {
             CheckKind::Udp => udp::run(&spec.how.udp, time_limit).await,
             CheckKind::Grpc => grpc::run(spec, &self.tls, time_limit).await,
             CheckKind::H2ping => h2::ping(spec, &self.tls, time_limit).await,
-            CheckKind::None | CheckKind::Ttl | CheckKind::Alias | CheckKind::Maintenance => {
-                critical("a check of this kind does not run")
-            }
+            CheckKind::None
+            | CheckKind::Ttl
+            | CheckKind::Alias
+            | CheckKind::Maintenance
+            | CheckKind::Session => critical("a check of this kind does not run"),
         };
         (result, None)
     }

@@ -110,7 +110,7 @@ async fn services_of_instances(
 }
 
 /// Passes the answer of each query to `take`. Several reads share one round trip to another datacenter.
-async fn read_each(
+pub(super) async fn read_each(
     call: &Call,
     queries: Vec<Query>,
     mut take: impl FnMut(&Answer),

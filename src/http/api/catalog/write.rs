@@ -87,7 +87,8 @@ pub(crate) fn registration(value: &Value, own: &str) -> Result<(Registration, St
         fields.unsigned(index).map_err(decode_failure)?; // without effect: the store assigns them
     }
     // py-consul repeats its token in `WriteRequest`.
-    fields.ignore(&["Partition", "PeerName", "Locality", "WriteRequest"]);
+    fields.ignore(&["Locality", "WriteRequest"]);
+    fields.refuse_places(&["Partition", "PeerName"]).map_err(decode_failure)?;
     fields.finish().map_err(decode_failure)?;
     let registration = Registration { node, skip_node_update, service, checks };
     validate(&registration).map_err(Failure::internal)?;
@@ -108,7 +109,8 @@ pub(crate) fn deregistration(value: &Value) -> Result<(Deregistration, String), 
     for name in ["Address", "Token"] {
         fields.string(name).map_err(decode_failure)?; // without effect
     }
-    fields.ignore(&["Partition", "PeerName", "WriteRequest"]);
+    fields.ignore(&["WriteRequest"]);
+    fields.refuse_places(&["Partition", "PeerName"]).map_err(decode_failure)?;
     fields.finish().map_err(decode_failure)?;
     Ok((removal, datacenter))
 }

@@ -11,6 +11,7 @@ mod log;
 mod namespace;
 pub(super) mod path;
 mod text;
+mod unserved;
 
 pub use access::{Access, Network};
 pub(super) use browser::Browsers;
@@ -18,3 +19,4 @@ pub(super) use go::answer;
 pub(super) use log::RequestLog;
 pub(super) use namespace::{NO_NAMESPACES, refuse_namespace};
 pub(super) use text::text;
+pub(super) use unserved::refuse_unserved;

@@ -26,9 +26,10 @@ const WITH_NAMESPACES: [&str; 10] = [
 ];
 /// Exceptions: these routes have no namespaces, although they begin with such a prefix.
 const WITHOUT_NAMESPACES: [&str; 2] = ["/v1/catalog/nodes", "/v1/catalog/datacenters"];
+/// These routes have namespaces too, but accept the default one.
+const WITH_DEFAULT: [&str; 3] = ["/v1/acl/", "/v1/txn", "/v1/query"];
 
-/// Fails if a request names a namespace, even the default one, and Consul Enterprise has namespaces
-/// at this route.
+/// Fails if a request names a namespace, and Consul Enterprise has namespaces at this route.
 pub(crate) fn refuse_namespace(
     route: &str,
     headers: &HeaderMap,
@@ -44,7 +45,10 @@ pub(crate) fn refuse_namespace(
         return Ok(());
     };
     let has_namespaces = WITH_NAMESPACES.iter().any(|prefix| route.starts_with(prefix));
-    if !has_namespaces || WITHOUT_NAMESPACES.contains(&route) {
+    let is_other = |value: Option<&str>| named(value) && value != Some("default");
+    let leaves_default = (is_other(header) || is_other(params.get(PARAMETER)))
+        && WITH_DEFAULT.iter().any(|prefix| route.starts_with(prefix));
+    if !(has_namespaces || leaves_default) || WITHOUT_NAMESPACES.contains(&route) {
         return Ok(());
     }
     Err(Failure::bad(format!("Bad request: Invalid {what} - {NO_NAMESPACES}")))
@@ -69,13 +73,14 @@ mod tests {
         assert_eq!(refusal("/v1/kv/", "ns=default", None), Err(parameter.to_owned()));
         assert_eq!(refusal("/v1/kv/", "ns=default", Some("x")), Err(header.to_owned()));
         assert_eq!(refusal("/v1/agent/services", "ns=x", None), Err(parameter.to_owned()));
+        assert_eq!(refusal("/v1/acl/token", "ns=x", None), Err(parameter.to_owned()));
         for (route, query) in [
             ("/v1/kv/", "ns="),
             ("/v1/kv/", "ns"),
             ("/v1/kv/", ""),
             ("/v1/catalog/nodes", "ns=x"),
             ("/v1/agent/self", "ns=x"),
-            ("/v1/txn", "ns=x"),
+            ("/v1/txn", "ns=default"),
         ] {
             assert_eq!(refusal(route, query, None), Ok(()), "{route}?{query}");
         }

@@ -109,7 +109,8 @@ fn decode_kv(value: &Value) -> Result<Operation, String> {
         index: Index(fields.unsigned("Index")?),
         session: fields.string("Session")?,
     };
-    fields.ignore(&["Namespace", "Partition"]);
+    fields.ignore(&["Namespace"]);
+    fields.refuse_places(&["Partition"])?;
     fields.finish()?;
     Ok(Operation::Kv(operation))
 }
@@ -131,7 +132,8 @@ fn decode_node(value: &Value, datacenter: &str) -> Result<Operation, String> {
         ..Node::default()
     };
     let index = Index(fields.unsigned("ModifyIndex")?);
-    fields.ignore(&["CreateIndex", "Partition", "PeerName", "Locality"]);
+    fields.ignore(&["CreateIndex", "Locality"]);
+    fields.refuse_places(&["Partition", "PeerName"])?;
     fields.finish()?;
     Ok(Operation::Node { verb, node, index })
 }

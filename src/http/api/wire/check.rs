@@ -57,7 +57,7 @@ impl<'a> CheckJson<'a> {
             definition: if is_run_by_agent(check) {
                 DefinitionJson::default()
             } else {
-                DefinitionJson::of(&check.definition)
+                DefinitionJson::of(check)
             },
             create_index: check.create.0,
             modify_index: check.modify.0,
@@ -106,10 +106,13 @@ struct DefinitionJson<'a> {
     tcp: &'a str,
     #[serde(rename = "TTL", skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session_name: Option<&'a str>,
 }
 
 impl<'a> DefinitionJson<'a> {
-    fn of(definition: &'a CheckDefinition) -> Self {
+    fn of(check: &'a Check) -> Self {
+        let definition = &check.definition;
         Self {
             interval: duration(definition.interval_ms),
             timeout: duration(definition.timeout_ms),
@@ -118,9 +121,10 @@ impl<'a> DefinitionJson<'a> {
             tls_skip_verify: definition.tls_skip_verify,
             header: non_empty(&definition.header),
             method: &definition.method,
-            body: &definition.body,
+            body: if check.kind == CheckKind::Session { "" } else { &definition.body },
             tcp: &definition.tcp,
             ttl: duration(definition.ttl_ms),
+            session_name: check.session_name(),
         }
     }
 }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{CopyRequest, Lookup, Replication, Resolver, Update};
-use base::model::{Index, Unavailable};
+use acl::{Batch, CopyRequest, Lookup, Replication, Resolver, Update};
+use base::model::Index;
 use base::time;
 use client::{Client, Credential};
 use tokio::sync::{Semaphore, watch};
@@ -24,6 +24,7 @@ const PACE: Duration = Duration::from_millis(10);
 impl Replica {
     /// From this call on, the datacenter of `primary` has the global tokens, while it is linked. That client must
     /// use only direct links; without a datacenter, this one is the primary. `agent` has the token for replication.
+    /// If the client names this datacenter, it also adopts the copies from a former primary.
     /// Without `copies_tokens`, a token is copied when it is first used.
     ///
     /// The future copies whenever this server leads. Run it until the server stops.
@@ -34,7 +35,8 @@ impl Replica {
         copies_tokens: bool,
     ) -> impl Future<Output = ()> + Send + use<> {
         let (inner, lookups) = (Arc::clone(&self.inner), Semaphore::new(LOOKUPS_MAX));
-        let name = primary.datacenter().map(str::to_owned);
+        let adopts = primary.datacenter() == Some(&agent.settings().datacenter);
+        let name = primary.datacenter().filter(|_| !adopts).map(str::to_owned);
         let primary = name
             .map(|name| Arc::new(Primary { name, copies_tokens, client: primary, agent, lookups }));
         *inner.access.tokens.primary.lock() =
@@ -45,7 +47,7 @@ impl Replica {
             while leadership.wait_for(|now| now.is_leader).await.is_ok() {
                 // Each step is one transaction, and the next leader goes on from any of them.
                 tokio::select! {
-                    () = Box::pin(inner.keep_copies(primary.as_deref())) => {}
+                    () = Box::pin(inner.keep_copies(primary.as_deref(), adopts)) => {}
                     _ = leadership.wait_for(|now| !now.is_leader) => {}
                 }
             }
@@ -67,13 +69,21 @@ impl Inner {
     }
 
     /// Never returns.
-    async fn keep_copies(self: &Arc<Self>, configured: Option<&Primary>) {
+    async fn keep_copies(self: &Arc<Self>, configured: Option<&Primary>, adopts: bool) {
         let (tokens, name) = (&self.access.tokens, configured.map(|primary| primary.name.as_str()));
         let is_outdated = || tokens.table.read().has_outdated_copies(name);
+        let has_to_adopt = || adopts && tokens.table.read().has_copies();
         loop {
             if is_outdated() {
-                if let Err(error) = self.remove_outdated_copies(name).await {
+                if let Err(error) =
+                    self.transact_all(|table| table.remove_outdated_copies(name)).await
+                {
                     tracing::debug!(%error, "cannot remove the copies of tokens; trying again");
+                    sleep(RETRY_PAUSE).await;
+                }
+            } else if has_to_adopt() {
+                if let Err(error) = self.adopt_copies().await {
+                    tracing::debug!(%error, "cannot adopt the copies of tokens; trying again");
                     sleep(RETRY_PAUSE).await;
                 }
             } else if let Some(primary) = self.primary() {
@@ -84,19 +94,9 @@ impl Inner {
                     () = tokens.until(|| is_outdated() || self.primary().is_none()) => {}
                 }
             } else {
-                tokens.until(|| is_outdated() || self.primary().is_some()).await;
+                tokens.until(|| is_outdated() || has_to_adopt() || self.primary().is_some()).await;
             }
         }
-    }
-
-    async fn remove_outdated_copies(
-        self: &Arc<Self>,
-        primary: Option<&str>,
-    ) -> Result<(), Unavailable> {
-        let _turn = self.access.tokens.turn.lock().await;
-        self.barrier().await?;
-        let operations = self.access.tokens.table.read().remove_outdated_copies(primary);
-        self.transact(operations).await.map(drop)
     }
 
     /// Copies all that the token for replication may read. Never returns.
@@ -123,7 +123,11 @@ impl Inner {
     /// Returns whether the store has the result.
     async fn report(self: &Arc<Self>, primary: &Primary, result: Result<Index, &Stall>) -> bool {
         let before = self.token_replication();
-        let write = self.access.tokens.table.read().record_attempt(result, time::wall_millis());
+        let write = self.access.tokens.table.read().record_attempt(
+            result,
+            primary.copies_tokens,
+            time::wall_millis(),
+        );
         let is_stored = self.transact(write.into_iter().collect()).await.is_ok();
         let now = self.token_replication();
         if now.problem != before.problem
@@ -162,10 +166,13 @@ impl Inner {
                 () = tokens.until(has_changed), if waits => continue,
                 () = other_token(primary, &token), if waits => continue,
             };
-            let index = batch.index;
+            let Batch { index, adopted, .. } = batch;
             differing.clone_from(&batch.differing);
             self.store_copies(Update::new(&primary.name, batch, asked_at)).await?;
             if differing.is_empty() {
+                if with_tokens {
+                    self.remove_superseded_tokens(adopted).await?;
+                }
                 return Ok(index);
             }
             sleep(PACE).await;
@@ -202,14 +209,16 @@ impl Inner {
             () = tokens.until(|| tokens.table.read().index() > known.index), if last.is_some() => known,
         };
         let index = tokens.table.read().index();
-        let secrets = tokens.table.read().secrets_copied_after(after);
+        let mut secrets = tokens.table.read().secrets_copied_after(after);
+        secrets.extend(tokens.table.read().own_first_token());
         for secrets in secrets.chunks(Lookup::SECRETS_MAX) {
             // A primary that has lost its data must first accept the token for replication again.
             self.copy_by_secrets(primary, secrets, primary.copies_tokens).await?;
         }
         // While new tokens keep arriving, no wait above ends, so the epoch is read here too.
-        let latest =
-            primary.ask(Credential::Anonymous, CopyRequest::Epoch(None), None).await?.epoch;
+        let Batch { epoch: latest, adopted, .. } =
+            primary.ask(Credential::Anonymous, CopyRequest::Epoch(None), None).await?;
+        self.remove_superseded_tokens(adopted).await?;
         Ok(Checked { epoch: latest, index: if latest == epoch { index } else { Index(0) } })
     }
 }

@@ -7,8 +7,9 @@
 //! - `manage` is what an administrator does. No request from the network leads there.
 //! - `duties` is what the leader does by itself.
 //! - `tokens` keeps the decoded tokens equal to the store, and changes them.
-//! - `token_requests` carries out the requests about tokens.
+//! - `token_requests` carries out the requests about tokens, and `logins` those about auth methods.
 //! - `primary` asks the primary datacenter for them, and `copying` keeps their copies current.
+//! - `ownership` turns copies into own tokens at a new primary, and own tokens into copies at a secondary.
 //! - `acting` runs a request with the rights of a token.
 //! - `link_calls` carries out the requests of other datacenters.
 //! - `failover` tries other datacenters for a prepared query, with the right token.
@@ -21,7 +22,9 @@ mod duties;
 mod enrol;
 mod failover;
 mod link_calls;
+mod logins;
 mod manage;
+mod ownership;
 mod primary;
 mod records;
 mod token_requests;
