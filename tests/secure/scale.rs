@@ -234,9 +234,11 @@ async fn stays_idle(api: &Api, traffic: &Traffic, project: &str) {
     let is_done = || async {
         let view = api.project(project).await;
         let has_outcome = view.project.outcome_of(view.project.revision).is_some();
-        (has_outcome && !view.progress.is_busy).then_some(view.index)
+        (has_outcome && !view.progress.is_busy).then_some(())
     };
-    let (first, _) = until("the leader has nothing to do", LIMIT, is_done).await;
+    until("the leader has nothing to do", LIMIT, is_done).await;
+    // A view may be newer than its index, so only a later one surely has the index of the outcome.
+    let first = api.project(project).await.index;
     let (began, writes, renewals) = (Instant::now(), traffic.writes(), traffic.renewals());
     let mut index = first;
     while began.elapsed() < span {

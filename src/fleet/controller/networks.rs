@@ -143,7 +143,8 @@ pub(crate) async fn remove(
     networks: &Networks,
 ) -> Result<(), DirectoryError> {
     let began = time::now();
-    let mut patience = PATIENCE;
+    // An entry host has to take its proxy out of the network first.
+    let mut patience = PATIENCE * 2;
     loop {
         let mut is_in_use = false;
         for found in directory.networks().await? {

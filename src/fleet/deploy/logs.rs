@@ -54,7 +54,25 @@ impl FailureLogs {
         for container in culprits(view, outcome.obstacles()) {
             self.0.insert(container.name.clone(), last_lines(fleet, container).await);
         }
+        if self.0.values().all(Vec::is_empty) {
+            self.0.extend(stored_lines(view, outcome.obstacles()));
+        }
     }
+}
+
+/// The lines that the host has kept of a container, if a rollback has removed it before this client saw it fail.
+fn stored_lines(view: &ProjectView, obstacles: &[Obstacle]) -> Option<(String, Vec<String>)> {
+    let mut failed = obstacles.iter().flat_map(|obstacle| match obstacle {
+        Obstacle::UpdateFailed { services, .. } => services.as_slice(),
+        _ => &[],
+    });
+    failed.find_map(|service| {
+        let setback = view.project.services.get(service)?.setback.as_ref()?;
+        let mut names = view.containers.iter().map(|container| &container.name);
+        let name =
+            names.find(|name| setback.why.split(' ').any(|word| word == *name)).unwrap_or(service);
+        (!setback.last_lines.is_empty()).then(|| (name.clone(), setback.last_lines.clone()))
+    })
 }
 
 /// The first containers whose logs may explain the obstacles.

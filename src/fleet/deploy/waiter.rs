@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 const TIMED_PAUSE: Duration = Duration::from_millis(100);
 /// How long the controller may lag behind the client's own result. A leader that has announced an outcome may
 /// have been followed by one of an earlier release, which stores none.
-const CONTROLLER_LAG_MAX: Duration = Duration::from_secs(3);
+const CONTROLLER_LAG_MAX: Duration = Duration::from_secs(10);
 
 /// Where an outcome was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

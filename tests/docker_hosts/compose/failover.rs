@@ -179,7 +179,7 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
         victim.power_off();
         assert!(!up.is_finished());
         for host in &rest {
-            host.run("for id in $(docker ps -q -f name=chain-migrate); do docker exec $id touch /go; done");
+            host.run("for id in $(docker ps -q -f name=chain-migrate); do docker exec -d $id touch /go; done");
         }
     });
     let started = |project: &str| {

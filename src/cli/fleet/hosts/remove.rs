@@ -20,7 +20,7 @@ use super::list::{Host, Hosts};
 use crate::backup::{agree_to_removal, hand_over, recover};
 
 /// How long a host may take to show that it is up.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Throws a host out, also one that still runs.
 ///

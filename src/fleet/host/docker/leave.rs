@@ -26,7 +26,9 @@ const STORE_MAX: Duration = Duration::from_secs(10);
 const FOLLOW_MIN: Duration = Duration::from_millis(400);
 /// In an overloaded fleet they need longer. They get this many times as long as the store has taken.
 const FOLLOW_FACTOR: u32 = 8;
-/// The most time for that. Clients that know the copy's own address never stop connecting.
+/// The most time that they get so.
+const OVERLOADED_FOLLOW_MAX: Duration = Duration::from_secs(6);
+/// For how long new connections prolong the wait. Clients that know the copy's own address never stop connecting.
 const FOLLOW_MAX: Duration = Duration::from_secs(2);
 /// After this time without a new connection, no more is expected.
 const QUIET: Duration = Duration::from_millis(250);
@@ -77,8 +79,8 @@ impl Docker {
                 return;
             }
             let sockets = &observed.wiring.sockets;
-            let least = FOLLOW_MIN.max(began.elapsed() * FOLLOW_FACTOR);
-            drop(timeout(FOLLOW_MAX, no_more_connections(sockets, least)).await);
+            let least = (began.elapsed() * FOLLOW_FACTOR).clamp(FOLLOW_MIN, OVERLOADED_FOLLOW_MAX);
+            drop(timeout(FOLLOW_MAX.max(least), no_more_connections(sockets, least)).await);
             let Some(sandbox) = &copy.sandbox else { return };
             if let Ok(Err(error)) = timeout(grace, finish(sandbox, sockets, grace)).await {
                 tracing::debug!(%error, container.instance, "cannot wait for open requests");

@@ -236,6 +236,8 @@ impl Expectation {
         let is_new = is_idle || instance.basis.revision >= self.revision;
         // While a container is checked for a rollout, the planner decides what follows from its failure.
         let patience = match (&trouble, instance.rollout_status(report)) {
+            // The report keeps the error of a failed start until the host has begun to stop or remove it.
+            (Trouble::Error(_), _) if !instance.wanted.is_active() => Patience::NewOrder,
             (Trouble::Error(_), check) if check != Some(&RolloutStatus::Failing) => Patience::Error,
             (_, Some(RolloutStatus::Failed(_))) if must_work => Patience::Error,
             (Trouble::Restarting, None) if is_new => {
@@ -246,7 +248,9 @@ impl Expectation {
             }
             (_, None) if self.needs_health && is_new => Patience::None,
             // If a dependent has to start, the planner reports the failure as the reason why that can't.
-            (_, None) if must_work && is_new => Patience::Error,
+            // It does so once the dependent is created, which takes a slow host some seconds.
+            (_, None) if must_work && is_idle => Patience::Error,
+            (_, None) if must_work && is_new => Patience::Remedy,
             _ => return None,
         };
         Some((Obstacle::Container { container: name.into(), host: host.into(), trouble }, patience))

@@ -14,11 +14,13 @@ pub(super) enum Patience {
     Error,
     /// A container may move away from a host that has just gone down, and a host's report may be outdated.
     Host,
+    /// A host finishes its attempt at the last order before it takes up the next one.
+    NewOrder,
     /// An entry host tries again only every few seconds, so the cause that it has reported may be gone.
     EntryHost,
     /// A program that has opened one port may need a while for the next one.
     NextPort,
-    /// The fleet may be removing the cause: a container that has the room, or the lack of an image.
+    /// The fleet may be removing the cause, such as a container that has the room, or may name a better one.
     Remedy,
     /// A program may do much before it listens.
     FirstPort,
@@ -34,7 +36,7 @@ impl Patience {
             Self::None => Duration::ZERO,
             Self::Error => Duration::from_millis(1500),
             Self::Host => Duration::from_secs(5),
-            Self::EntryHost => Duration::from_secs(15),
+            Self::NewOrder | Self::EntryHost => Duration::from_secs(15),
             Self::NextPort => Duration::from_secs(20),
             Self::Remedy => Duration::from_secs(30),
             Self::FirstPort => Duration::from_mins(2),

@@ -69,6 +69,8 @@ fn apply(word: &str, view: &mut ProjectView, service: &mut Service, container: &
         }
         "unplanned" => view.progress.revision = 1,
         "busy" => view.progress.is_busy = true,
+        "ordered" => container.instance.basis.revision = 2,
+        "blocked" => drop(view.progress.blocked.insert("app".into(), "web-1 is unhealthy".into())),
         "anew" => container.report.started_at = "later".into(),
         "starting" => container.report.health = Some(Health::Starting),
         "healthy" => container.report.health = Some(Health::Healthy),
@@ -114,6 +116,7 @@ fn a_command_ends_when_its_expectation_is_met_or_an_obstacle_has_lasted() {
         (&up, "0 restarting", "succeeded"),
         (&up, "0 refused, 1499 refused, 1500 refused", "web-1 on h1 can't start: no"),
         (&up, "0 refused, 1000 busy, 1500 refused, 2999 refused, 3000 runs", "succeeded"),
+        (&up, "0 refused+leaving, 9000 refused+leaving, 9001 done", "succeeded"),
         (&up, "0 down, 4999 down, 5000 down", "web-1: h1 is down"),
         (&up, "0 unplaced", "web-2 has no place: no host fits"),
         (&up, "0 undone", "web-1 is unhealthy, so the update of web was rolled back"),
@@ -156,6 +159,10 @@ fn the_conditions_of_a_dependent_count_although_it_keeps_running() {
             ),
             ("0 database+starting, 9000 database+healthy", "succeeded"),
             ("0 database+unhealthy, 1500 database+unhealthy", "web-1 on h1 is unhealthy"),
+            (
+                "0 database+unhealthy+ordered+busy, 9000 database+unhealthy+ordered+busy, 9001 database+unhealthy+blocked",
+                "app can't go on: web-1 is unhealthy",
+            ),
             ("0 database+restarting, 30000 database+restarting", "web-1 on h1 keeps restarting"),
         ],
         &[
