@@ -168,7 +168,7 @@ impl Raft {
         last.is_some() || self.inner.wal.vote().is_some_and(|vote| vote.term > 0)
     }
 
-    /// Appends an entry of at most 8 MiB to the replicated log. Returns the state machine's reply
+    /// Appends an entry of at most 66 MiB to the replicated log. Returns the state machine's reply
     /// when the entry is committed and applied on this node. Only the leader accepts proposals.
     ///
     /// If there is no leader, or if no majority has confirmed this node as the new leader yet, the
@@ -186,7 +186,7 @@ impl Raft {
             let what = format!("{size} bytes, more than {}", limits::ENTRY_BYTES_MAX);
             return Err(ProposeError::NotApplied(what));
         }
-        let kib = u32::try_from(size / 1024 + 1).unwrap_or(u32::MAX);
+        let kib = u32::try_from(limits::PROPOSAL_KIB_MAX.min(size / 1024 + 1)).unwrap_or(u32::MAX);
         let _memory = self
             .inner
             .proposal_memory
@@ -246,7 +246,7 @@ impl Raft {
     }
 
     /// Sends a request to another node's [`Inbound`] and waits for the answer. The request and the
-    /// answer may each be up to 8 MiB long. If the connection falls silent, this waits on until
+    /// answer may have 66 and 8 MiB. If the connection falls silent, this waits on until
     /// another node leads.
     ///
     /// # Errors
@@ -327,6 +327,12 @@ impl Raft {
     /// How many elections in the last minute replaced a leader that had neither stopped nor handed over.
     pub fn recent_elections(&self) -> usize {
         self.inner.contacts.recent_elections()
+    }
+
+    /// The term and the index of the last entry in the log, by which logs are compared.
+    pub fn last_entry(&self) -> Option<(u64, u64)> {
+        let (purged, last) = self.inner.wal.ends();
+        last.or(purged).map(|entry| (entry.term, entry.index))
     }
 
     /// Whether this node has lost entries that it had acknowledged, and doesn't have them back yet.

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, Either, ready};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt, StreamExt};
-use openraft::raft::TransferLeaderError;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError};
 use support::tasks::{Tasks, blocking};
 use support::transport::Encryption;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,14 +22,14 @@ use crate::codec;
 use crate::error::set_fault;
 use crate::handle::{Admitted, Inbound};
 use crate::limits::{
-    CONNECTIONS_MAX, CONTROL_PENDING, ENTRY_BYTES_MAX, SNAPSHOT_STALL, STREAM_PENDING,
+    CALL_BYTES_MAX, CONNECTIONS_MAX, CONTROL_PENDING, SNAPSHOT_STALL, STREAM_PENDING,
 };
 use crate::liveness::{Contacts, Voter, contradicts};
 use crate::options::NodeId;
 use crate::read_index::ReadIndex;
 use crate::snapshot::SnapshotStore;
 use crate::types::{self, Core, Types};
-use crate::wal::Wal;
+use crate::wal::{LogPosition, VoteRecord, Wal};
 
 /// Pause after a failed `accept`, for example because the process has no free file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -117,10 +117,13 @@ impl Server {
 
     async fn serve(
         self,
-        connection: Connection,
+        mut connection: Connection,
         hello: Hello,
         permit: OwnedSemaphorePermit,
     ) -> io::Result<()> {
+        if matches!(hello.purpose, Purpose::Replication | Purpose::Control) {
+            connection.reader.accept_entries();
+        }
         match hello.purpose {
             Purpose::Agent => {
                 drop(permit); // from here on, `agent_permit` counts the connection
@@ -355,6 +358,9 @@ impl Server {
         // Install one snapshot at a time. The installation of an earlier snapshot may not be
         // finished, even if its sender has given up.
         let installing = self.snapshots.begin_install().await;
+        if let Some(last) = last_log_id {
+            self.commit_from_log(vote, types::position(last)).await?;
+        }
         let installed = self.core.install_full_snapshot(types::vote(vote), snapshot).await;
         drop(installing);
         self.wal.vote_synced().await;
@@ -362,6 +368,23 @@ impl Server {
             installed.map(|response| encoded(&types::vote_record(&response.vote))).map_err(text);
         respond(&mut connection.out, 0, answer);
         connection.flush().await
+    }
+
+    /// Commits the log up to the end of a snapshot if it is longer, so that openraft skips the snapshot.
+    ///
+    /// The leader sends such a snapshot if the answers to its last entries were lost. After installing it,
+    /// openraft would count the later entries as unwritten, and would not apply them.
+    async fn commit_from_log(&self, vote: VoteRecord, last: LogPosition) -> io::Result<()> {
+        if self.wal.ends().1 <= Some(last) || self.wal.committed() >= Some(last) {
+            return Ok(());
+        }
+        let request = AppendEntriesRequest {
+            vote: types::vote(vote),
+            prev_log_id: Some(types::log_id(last)),
+            entries: Vec::new(),
+            leader_commit: Some(types::log_id(last)),
+        };
+        self.core.append_entries(request).await.map(drop).map_err(io::Error::other)
     }
 }
 
@@ -378,9 +401,9 @@ async fn next(connection: &mut Connection) -> io::Result<Frame> {
 /// Queues the answer to a request.
 fn respond(out: &mut BytesMut, seq: u64, answer: Result<Bytes, String>) {
     match answer {
-        Ok(body) if body.len() <= ENTRY_BYTES_MAX => frame::put(out, Kind::Answer, seq, &body),
+        Ok(body) if body.len() <= CALL_BYTES_MAX => frame::put(out, Kind::Answer, seq, &body),
         Ok(body) => {
-            let what = format!("answer of {} bytes, more than {ENTRY_BYTES_MAX}", body.len());
+            let what = format!("answer of {} bytes, more than {CALL_BYTES_MAX}", body.len());
             frame::put(out, Kind::Failed, seq, what.as_bytes());
         }
         Err(what) => frame::put(out, Kind::Failed, seq, what.as_bytes()),

@@ -71,3 +71,10 @@ fn a_seed_replays_to_the_same_trace() {
 fn seeds_differ() {
     assert_ne!(run_seed(1), run_seed(2));
 }
+
+/// In this seed, a follower gets a snapshot that ends before its log does.
+#[test]
+fn a_snapshot_does_not_hide_later_entries() {
+    let outcome = run_seed(2265);
+    assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
+}
