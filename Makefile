@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test test-hosts bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: large-snapshot slow-machines datacenters kubernetes etcd-parity zookeeper-parity machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: large-snapshot slow-machines datacenters kubernetes etcd-parity zookeeper-parity routines machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -173,6 +173,10 @@ etcd-parity: build ## random requests to the real etcd and to our servers, and w
 zookeeper-parity: build ## random requests to the real ZooKeeper and to our servers, and whether any answer or event differs: STEPS, SEED
 	tests/peers/get --clients
 	PORTOLAN_PARITY_STEPS=$${STEPS:-50000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) zookeeper::differential::
+
+routines: build ## operators' routines in a random order, on members of etcd and of ZooKeeper: ROUNDS, SEED
+	tests/peers/get --clients
+	PORTOLAN_ROUTINES_ROUNDS=$${ROUNDS:-10} PORTOLAN_ROUTINES_SEED=$${SEED:-1} $(MEASURED) routines::
 
 encryption: build ## five nodes under a key that changes every 10 s, for five minutes
 	.ci/peers

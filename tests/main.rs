@@ -87,6 +87,8 @@ mod resize;
 #[cfg(test)]
 mod rolling;
 #[cfg(test)]
+mod routines;
+#[cfg(test)]
 mod scripts;
 #[cfg(test)]
 mod secure;

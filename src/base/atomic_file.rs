@@ -69,10 +69,18 @@ impl<'a> AtomicFile<'a> {
     ///
     /// The system's error. The file is then unchanged, unless only the sync of its folder has failed.
     pub fn write(self, content: impl AsRef<[u8]>) -> io::Result<()> {
-        self.write_bytes(content.as_ref())
+        self.write_with(&mut |file| file.write_all(content.as_ref()))
     }
 
-    fn write_bytes(&self, content: &[u8]) -> io::Result<()> {
+    /// The same for content that is written in parts.
+    ///
+    /// # Errors
+    ///
+    /// As for [`AtomicFile::write`].
+    pub fn write_with(
+        self,
+        content: &mut dyn FnMut(&mut File) -> io::Result<()>,
+    ) -> io::Result<()> {
         let file = self.create()?;
         let renamed =
             self.fill(file, content).and_then(|()| fs::rename(&self.temporary, self.path));
@@ -93,11 +101,15 @@ impl<'a> AtomicFile<'a> {
         }
     }
 
-    fn fill(&self, mut file: File, content: &[u8]) -> io::Result<()> {
+    fn fill(
+        &self,
+        mut file: File,
+        content: &mut dyn FnMut(&mut File) -> io::Result<()>,
+    ) -> io::Result<()> {
         if self.group.is_some() {
             fchown(&file, None, self.group)?;
         }
-        file.write_all(content)?;
+        content(&mut file)?;
         if self.synced == Synced::Nothing { Ok(()) } else { file.sync_all() }
     }
 }

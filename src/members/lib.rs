@@ -6,3 +6,5 @@
 pub mod etcd;
 mod member;
 pub mod zookeeper;
+
+pub use member::{SnapshotError, save_etcd_snapshot, save_zookeeper_snapshot};

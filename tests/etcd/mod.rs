@@ -1,10 +1,12 @@
 //! Tests of etcd's APIs, with etcd's real clients and beside the real etcd.
 
+mod certificates;
 mod clients;
-mod command;
+pub(crate) mod command;
 mod differential;
 pub(crate) mod harness;
 mod keys;
+mod large;
 mod locks;
 mod moving;
 pub(crate) mod operating;

@@ -1,141 +1,13 @@
 //! `portolan zookeeper zoo.cfg`: the first start, lost disks, changed lines, TLS, and the ways in and out.
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
-use tokio::process::{Child, Command};
 use zookeeper_proto::{Client, CreateMode};
 
-use super::ensemble::{Ensemble, word};
+use super::ensemble::Ensemble;
+use super::process::{Server, participants};
 use crate::etcd::operating::{admin_socket, open_port, snapshot};
-use crate::harness::{command, free_address, is_consul, program, until};
-
-const LIMIT: Duration = Duration::from_mins(1);
-
-/// A server with its folder. Dropping it kills it.
-struct Server {
-    id: usize,
-    host: Ipv4Addr,
-    folder: TempDir,
-    child: Option<Child>,
-}
-
-impl Server {
-    fn new(index: usize) -> Self {
-        Self {
-            id: index + 1,
-            host: free_address(),
-            folder: TempDir::new().expect("a temporary folder"),
-            child: None,
-        }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn address(&self) -> SocketAddr {
-        (self.host, 2181).into()
-    }
-
-    fn line(&self, role: &str) -> String {
-        format!("server.{}={}:2888:3888:{role}\n", self.id, self.host)
-    }
-
-    fn start(&mut self, keys: &str) -> &mut Self {
-        let file = format!(
-            "dataDir=.\ndataLogDir=wal\nclientPort=2181\nclientPortAddress={}\n{keys}",
-            self.host
-        );
-        fs::write(self.path("zoo.cfg"), file).expect("the file is written");
-        fs::write(self.path("myid"), self.id.to_string()).expect("the id is written");
-        let mut command = Command::new(program());
-        command.args(["zookeeper", "zoo.cfg"]).current_dir(&self.folder).kill_on_drop(true);
-        command.env_clear().env("SERVER_JVMFLAGS", "-Xmx1g -Dzookeeper.4lw.commands.whitelist=*");
-        command.stderr(File::create(self.path("log")).expect("a log file"));
-        self.child = Some(command.spawn().expect("the server starts"));
-        self
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap_or_default()
-    }
-
-    async fn logs(&self, text: &str) {
-        until(&format!("server.{} logs {text:?}", self.id), LIMIT, || async {
-            self.log().contains(text).then_some(())
-        })
-        .await;
-    }
-
-    async fn answers(&self, asked: &str, text: &str) {
-        let probe =
-            || async { word(self.address(), asked).await.filter(|answer| answer.contains(text)) };
-        until(&format!("server.{} answers {text:?}", self.id), LIMIT, probe).await;
-    }
-
-    async fn create(&self, path: &str) {
-        let attempt = || async {
-            let mut client = Client::connect(self.address()).await.ok()?;
-            drop(client.create(path, b"", CreateMode::Persistent).await); // an earlier attempt may have succeeded
-            client.exists(path).await.ok()?
-        };
-        until(&format!("server.{} creates {path}", self.id), LIMIT, attempt).await;
-    }
-
-    /// The first answer counts, because a server must never show an empty tree in place of the real one.
-    async fn has(&self, path: &str) -> bool {
-        let attempt =
-            || async { Client::connect(self.address()).await.ok()?.exists(path).await.ok() };
-        until(&format!("server.{} serves", self.id), LIMIT, attempt).await.0.is_some()
-    }
-
-    async fn exit_code(&mut self) -> Option<i32> {
-        let mut child = self.child.take().expect("the server was started");
-        tokio::time::timeout(LIMIT, child.wait())
-            .await
-            .expect("the server ends")
-            .expect("it has a status")
-            .code()
-    }
-
-    async fn fails_with(&mut self, text: &str) {
-        assert_eq!(self.exit_code().await, Some(1));
-        assert!(self.log().contains(text), "the log lacks {text:?}");
-    }
-
-    async fn stop(&mut self) -> &mut Self {
-        self.logs("binding to port").await;
-        let id =
-            self.child.as_ref().and_then(Child::id).and_then(|id| Pid::from_raw(id.cast_signed()));
-        kill_process(id.expect("the server runs"), Signal::TERM).expect("the signal is sent");
-        assert_eq!(self.exit_code().await, Some(0));
-        let log = self.log();
-        assert!(log.split_once("stopping raft").is_some_and(|(_, rest)| !rest.contains("ERROR")));
-        self
-    }
-
-    fn lose(&mut self, folder: &str) -> &mut Self {
-        fs::remove_dir_all(self.path(folder)).expect("the folder is there");
-        self
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("log of server.{}:\n{}", self.id, self.log());
-        }
-    }
-}
-
-fn participants(servers: &[&Server]) -> String {
-    servers.iter().map(|server| server.line("participant")).collect()
-}
+use crate::harness::{command, is_consul};
 
 #[tokio::test]
 async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
@@ -144,11 +16,10 @@ async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
     a.start(&lines).answers("ruok", "imok").await;
     b.start(&lines).create("/first").await;
     assert!(c.start(&lines).has("/first").await);
-    c.stop().await;
+    c.stop().await.start("").fails_with("belongs to an ensemble").await;
     a.create("/second").await;
     a.stop().await;
-    b.stop().await.start("").fails_with("belongs to an ensemble").await;
-    b.lose("wal").start(&lines).fails_with("portolan-log is missing").await;
+    b.stop().await.lose("wal").start(&lines).fails_with("portolan-log is missing").await;
 
     // These two are a majority of the lines, but neither has the second write.
     c.start(&lines);
@@ -230,8 +101,13 @@ async fn changed_lines_change_the_servers() {
     let (two, three) = (participants(&[&a, &b]), participants(&[&a, &b, &c]));
     a.start("").create("/kept").await;
     a.stop().await.start(&three).answers("srvr", "not currently serving").await;
+    assert!(a.stop().await.start("").has("/kept").await);
+    // A chart starts the new servers first.
     b.start(&three);
-    assert!(c.start(&three).has("/kept").await && b.has("/kept").await);
+    c.start(&three).logs("starts no empty tree").await;
+    b.logs("starts no empty tree").await;
+    a.stop().await.start(&three);
+    assert!(c.has("/kept").await && b.has("/kept").await);
 
     let observed = [two.clone(), c.line("observer")].concat();
     for server in [&mut a, &mut b] {

@@ -7,13 +7,15 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use zookeeper_proto::{
-    Acl, Client, ConnectRequest, Create, CreateMode, ErrorCode, Id, Op, Request, take_frame,
+    Acl, Client, ConnectRequest, Create, CreateKind, CreateMode, ErrorCode, Id, Op, Request,
+    take_frame,
 };
 
 use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port};
+use super::process::LIMIT;
 use super::real::Release;
 use super::security::standalone;
-use crate::harness::{Agent, command, free_address, is_consul};
+use crate::harness::{Agent, command, free_address, is_consul, until};
 
 const ALICE: &str = "-digest=alice:secret";
 const BOB: &str = "-digest=bob:secret";
@@ -31,7 +33,8 @@ fn assert_refused((code, text): (i32, String), reason: &str) {
 }
 
 async fn connect(address: SocketAddr, users: &[&str]) -> Client {
-    let mut client = Client::connect(address).await.unwrap();
+    // This client sends no pings, and its ephemeral nodes must outlast the imports.
+    let mut client = Client::connect_with(address, &ConnectRequest::new(600_000)).await.unwrap();
     for user in users {
         client.add_auth("digest", format!("{user}:secret").as_bytes()).await.unwrap();
     }
@@ -99,7 +102,10 @@ async fn tree_is_imported_in_full_or_not_at_all() {
         return;
     }
     let Some(release) = Release::find() else { return };
-    let (real, ours) = tokio::join!(release.start(&[]), Ensemble::start(1, &[]));
+    let (real, ours) = tokio::join!(
+        release.start(&["snapCount=10", "maxSessionTimeout=600000"]),
+        Ensemble::start(1, &[])
+    );
     let (source, target) = (real.address(), ours.address(0));
     let mut old = fill(source).await;
 
@@ -119,7 +125,7 @@ async fn tree_is_imported_in_full_or_not_at_all() {
     let (code, text) = import(&ours, source, &[ALICE, BOB]).await;
     assert!(code == 0 && text.starts_with("Imported 312 nodes.\n"), "{text}");
     assert!(
-        text.contains("TTL nodes") && text.ends_with("left out:\n  /queue/0000000001\n"),
+        !text.contains("TTL nodes") && text.ends_with("left out:\n  /queue/0000000001\n"),
         "{text}"
     );
     assert!(text.contains("only with enforceQuota=true"), "{text}");
@@ -147,6 +153,35 @@ async fn tree_is_imported_in_full_or_not_at_all() {
     let (code, text) = import(&ours, source, &[ALICE, BOB, "-overwrite"]).await;
     assert_eq!(code, 0, "{text}");
     assert_eq!(connect(target, &[]).await.children("/queue").await.unwrap(), ["0000000000"]);
+    old.close().await.unwrap();
+    import_timed_nodes(&ours, source).await;
+}
+
+/// ZooKeeper writes snapshots meanwhile, so some of these nodes are found there, and the last ones in its log.
+async fn import_timed_nodes(ours: &Ensemble, source: SocketAddr) {
+    let mut old = connect(source, &[]).await;
+    old.create("/timed", b"", CreateMode::Container).await.unwrap();
+    for number in 0..20 {
+        let path = format!("/timed/{number}");
+        let lease = Create {
+            flags: 5,
+            kind: CreateKind::Ttl(1),
+            ..Create::new(&path, b"", CreateMode::Persistent)
+        };
+        // The child keeps its parent in ZooKeeper, and is not imported.
+        let child = Create::new(&format!("{path}/owner"), b"", CreateMode::Ephemeral);
+        old.call(&Request::Multi(vec![Op::Create(lease), Op::Create(child)])).await.unwrap();
+    }
+    let (_, text) = import(ours, source, &[ALICE, BOB, "-overwrite"]).await;
+    assert!(text.contains("\n21 of them are container or TTL nodes"), "{text}");
+    let have_ended = || async {
+        connect(ours.address(0), &[]).await.children("/timed").await.ok().filter(Vec::is_empty)
+    };
+    until("the leases end", LIMIT, have_ended).await;
+    assert_refused(
+        import(ours, source, &[ALICE, BOB, "-source-dir=/nowhere"]).await,
+        "in no readable file",
+    );
 }
 
 #[tokio::test]

@@ -70,8 +70,8 @@ impl Import {
             (self.login()?, duration(self.command_timeout.as_deref(), Duration::MAX)?);
         ensure!(
             !is_taken_over(&self.file),
-            "{} lacks all writes since Portolan took over that folder. Start \"portolan etcd\" there, and run \
-            \"etcdctl snapshot save\". To import the old data anyway, copy the file to another folder",
+            "{} lacks all writes since Portolan took over that folder. \"portolan etcd snapshot\" saves its \
+            present data. To import the old data anyway, copy the file to another folder",
             self.file.display()
         );
         let file = SnapshotFile::open(&self.file, !self.skip_hash_check);
@@ -197,7 +197,8 @@ impl Import {
 /// Whether this is etcd's database in a data folder in which `portolan etcd` has run.
 fn is_taken_over(file: &Path) -> bool {
     file.canonicalize().is_ok_and(|file| {
-        file.ends_with("snap/db") && file.with_file_name("../portolan/member.json").exists()
+        file.with_extension("").ends_with("snap/db")
+            && file.with_file_name("../portolan/member.json").exists()
     })
 }
 

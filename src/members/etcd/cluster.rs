@@ -1,9 +1,10 @@
 //! Reads and changes the roster in the store.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use base::model::{Command, Consistency, Index, KvEntry, KvOp, KvVerb, Query, Reply, Unavailable};
+use base::model::{Consistency, KvEntry, Query, Unavailable};
 use client::Record as _;
 use etcd_api::{
     Changed, Cluster, ClusterError, Conditions, Member, MemberChange, RaftState, Roster,
@@ -14,6 +15,7 @@ use server::replica::{ExplicitReplica, Reachability};
 
 use super::local::LocalMember;
 use super::options::Options;
+use crate::member::replace_roster;
 
 /// The reserved key of the roster.
 pub(super) const ROSTER_KEY: &str = "\0etcd/members";
@@ -25,6 +27,7 @@ pub(super) struct RosterCluster {
     /// Answers what is the same as for ordinary servers.
     pub(super) servers: ServerCluster,
     pub(super) options: Arc<Options>,
+    pub(super) has_joined: AtomicBool,
 }
 
 /// The roster in the store. Its serial number is 0 if there is none.
@@ -59,14 +62,9 @@ impl RosterCluster {
     /// Stores a roster with the next serial number. Returns `false` if another has replaced `read` already.
     pub(super) async fn replace(&self, read: &Stored, mut roster: Roster) -> Result<bool, Error> {
         roster.serial += 1;
-        let value = roster.encode(read.entry.as_ref().map(|entry| &entry.value));
-        let index = read.entry.as_ref().map_or(Index(0), |entry| entry.modify);
-        let command = Command::Kv(KvOp {
-            key: ROSTER_KEY.to_owned(),
-            verb: KvVerb::Cas { value, flags: 0, index },
-        });
-        let written = self.server.replica.write(&command).await.map_err(|error| failure(&error))?;
-        let is_stored = written.reply == Reply::Flag(true);
+        let stored =
+            replace_roster(&self.server.replica, ROSTER_KEY, read.entry.as_deref(), &roster);
+        let is_stored = stored.await.map_err(|error| failure(&error))?;
         if is_stored {
             self.local.adopt(roster);
         }
@@ -156,6 +154,10 @@ impl Cluster for RosterCluster {
             .members
             .get(&self.local.id)
             .is_some_and(|own| own.member.is_learner)
+    }
+
+    fn has_joined(&self) -> bool {
+        self.has_joined.load(Ordering::Relaxed)
     }
 
     fn raft(&self) -> RaftState {

@@ -10,7 +10,7 @@ use base::time;
 use etcd_api::{Cluster as _, Roster, Url};
 use etcd_proto::Error;
 use etcd_v3::Keyspace;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -20,6 +20,7 @@ use super::error::MemberError;
 use super::folder::{Folder, MemberFile};
 use super::local::{versions, wanted_servers};
 use super::peer_client::PeerClient;
+use super::takeover::retire_database;
 
 /// The longest pause of a duty.
 const ROUND: Duration = Duration::from_millis(500);
@@ -45,19 +46,25 @@ impl RosterCluster {
         }
     }
 
-    /// Asks the other members for their rosters while no leader may send this member the log.
+    /// Adopts the rosters of all members that answer.
+    pub(super) async fn ask_peers(&self, client: &PeerClient) {
+        let mut answers = client.rosters_of_others(&self.local.roster(), self.local.id);
+        while let Some(seen) = answers.next().await {
+            self.local.adopt(seen);
+        }
+    }
+
+    /// Asks the other members while no leader may send this member the log, or one is in another cluster.
     pub(super) async fn follow_peers(self: Arc<Self>, client: PeerClient) {
         let mut rosters = self.local.roster.subscribe();
         loop {
             let roster = self.local.roster();
             let is_leaving = self.local.entry(&roster).is_ok_and(|own| own.is_leaving);
             if is_leaving
+                || self.local.refused.notified().now_or_never().is_some()
                 || self.server.replica.status().last_contact > self.options.raft.election.0
             {
-                let mut answers = client.rosters_of_others(&roster, self.local.id);
-                while let Some(seen) = answers.next().await {
-                    self.local.adopt(seen);
-                }
+                self.ask_peers(&client).await;
             }
             drop(timeout(if is_leaving { ROUND / 10 } else { ROUND }, rosters.changed()).await);
         }
@@ -69,6 +76,7 @@ impl RosterCluster {
         folder: &Folder,
         mut file: MemberFile,
         gate: watch::Sender<MemberList>,
+        client: &PeerClient,
     ) -> Result<(), MemberError> {
         let mut rosters = self.local.roster.subscribe();
         rosters.mark_changed();
@@ -78,8 +86,19 @@ impl RosterCluster {
                 self.server.redirect(*id, entry.member.peer_urls.join(","));
             }
             gate.send_replace(versions(&roster));
-            if file.roster != *roster {
-                file.roster = Roster::clone(&roster);
+            let before = file.clone();
+            file.roster = Roster::clone(&roster);
+            file.is_replaced = self.local.is_replaced();
+            if !client.is_muted() && roster.members.len() > 1 {
+                file.advertised = Url::texts(&self.options.peer_urls);
+            }
+            if file != before {
+                folder.save(&file)?;
+            }
+            // From the first roster on, the store has the data of etcd.
+            if roster.serial > 0 && file.etcd_index.is_some() && !file.has_retired_database {
+                retire_database(&self.options)?;
+                file.has_retired_database = true;
                 folder.save(&file)?;
             }
             self.local.entry(&roster)?;

@@ -67,6 +67,32 @@ pub enum MemberError {
     OtherSnapshot,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
+    #[error(
+        "the member has been permanently removed from the cluster, because another one was started with \
+        --force-new-cluster. To join that one, run `etcdctl member add`, and start this member with an empty --data-dir \
+        and --initial-cluster-state=existing. `portolan etcd snapshot` saves the data of this folder. If that flag was \
+        a mistake, stop that member, move its folder away, and start only the newest of the others with the flag"
+    )]
+    Replaced,
+    #[error(
+        "another member was started with --force-new-cluster already, and a second one would split the cluster. \
+        Add this member to that one, or stop that one for good"
+    )]
+    ForcedElsewhere,
+    #[error(
+        "--force-new-cluster can't revive a removed member. Save its data with `portolan etcd snapshot`, and restore that"
+    )]
+    ForcedAfterRemoval,
+    #[error(
+        "this folder is a copy of a member that runs at {0}. To use the copy by itself, start it with \
+        --force-new-cluster and its own --initial-advertise-peer-urls"
+    )]
+    Copy(String),
+    #[error(
+        "{}: `snap/db` is new since this member has run, as after a restore. Move `portolan` away, also in --wal-dir, \
+        to serve the restored data. Move `snap` and `wal` away to go on with the member's own data", .0.display()
+    )]
+    Restored(PathBuf),
     #[error("{}: this member's log is there, which does not fit --wal-dir", .0.display())]
     LogElsewhere(PathBuf),
     #[error("{}: this is data of another server, or of a member whose member.json is lost", .0.display())]

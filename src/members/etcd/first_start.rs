@@ -1,6 +1,6 @@
 //! Finds the id and the roster of a member: in its folder, in etcd's, in the flags, or at other members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,24 +9,19 @@ use base::time;
 use etcd_api::{Address, Roster, Url};
 use futures::StreamExt as _;
 use futures::future::join_all;
-use node::identity;
-use server::replica;
-use server::replica::{RecoverMode, RecoverOptions};
 
 use super::error::MemberError;
-use super::folder::{Folder, MemberFile};
+use super::folder::MemberFile;
 use super::local::LocalMember;
 use super::options::Options;
 use super::peer_client::PeerClient;
-use super::takeover::EtcdFolder;
+use super::takeover::{EtcdFolder, check_database};
 use crate::member::resolve;
 
 /// For how long a new member asks the others, which may not have applied its addition yet.
 const JOIN_TIME: Duration = Duration::from_secs(3);
 /// How often a founder asks whether the others have formed the cluster with other data.
 const ORIGIN_PAUSE: Duration = Duration::from_millis(500);
-/// How far a forced roster is ahead, so that it replaces every roster in the log.
-const FORCED_SERIALS: u64 = 1_000_000;
 
 /// What a member starts with.
 pub(super) struct Beginning {
@@ -35,7 +30,7 @@ pub(super) struct Beginning {
     pub(super) rows: Option<Arc<[SpaceRow]>>,
 }
 
-/// Decides how the member starts. This changes no file.
+/// Decides how the member starts. This changes no data.
 pub(super) async fn begin(
     options: &Options,
     stored: Option<MemberFile>,
@@ -43,28 +38,32 @@ pub(super) async fn begin(
 ) -> Result<Beginning, MemberError> {
     let etcd = EtcdFolder::find(options, stored.is_none())?;
     if let Some(file) = stored {
-        if etcd.as_ref().is_some_and(|etcd| file.etcd_index != Some(etcd.last_index())) {
+        if etcd.as_ref().is_some_and(|etcd| etcd.has_run_since(file.etcd_index)) {
             return Err(MemberError::Diverged(options.data_dir.join("member")));
+        }
+        check_database(options, &file)?;
+        if file.is_replaced && !options.forces_new_cluster {
+            return Err(MemberError::Replaced);
+        }
+        if options.forces_new_cluster && !file.roster.members.contains_key(&file.id) {
+            return Err(MemberError::ForcedAfterRemoval);
         }
         LocalMember::new(&file).entry(&file.roster)?;
         if file.roster.serial > 0 || file.etcd_index.is_none() {
             return Ok(Beginning { file, rows: None });
         }
-        let rows = etcd.ok_or(MemberError::LostData(file.id))?.take_over()?.rows;
-        return Ok(Beginning { file, rows });
+        let found = etcd.ok_or(MemberError::LostData(file.id))?.take_over()?;
+        if !found.file.roster.cluster.matches(file.roster.cluster) {
+            return Err(MemberError::Restored(options.data_dir.join("member")));
+        }
+        return Ok(Beginning { file, rows: found.rows });
     }
     let mut beginning = if let Some(etcd) = etcd {
         etcd.take_over()?
     } else {
         let (id, roster) = from_flags(options, client).await?;
         Beginning {
-            file: MemberFile {
-                id,
-                disk: time::random(),
-                etcd_index: None,
-                was_forced: false,
-                roster,
-            },
+            file: MemberFile { id, disk: time::random(), roster, ..MemberFile::default() },
             rows: None,
         }
     };
@@ -180,7 +179,7 @@ async fn find_member(roster: &Roster, peer_urls: &[String]) -> Option<u64> {
 }
 
 /// Whether two sorted lists of URLs are the same, as they are or with their hosts resolved.
-async fn are_same(one: &[String], other: &[String]) -> bool {
+pub(super) async fn are_same(one: &[String], other: &[String]) -> bool {
     one == other || resolved(one).await == resolved(other).await
 }
 
@@ -195,41 +194,4 @@ async fn resolved(urls: &[String]) -> BTreeSet<(bool, Address)> {
         sockets.insert((url.is_secure, url.address));
     }
     sockets
-}
-
-/// Makes this member the only one. The others then belong to another cluster, so they can't disturb it.
-/// After an interruption, a second call completes the change.
-pub(super) async fn force_new_cluster(
-    folder: &Folder,
-    file: &mut MemberFile,
-) -> Result<(), MemberError> {
-    let roster = &mut file.roster;
-    // The flag was probably left in a unit or a manifest.
-    if file.was_forced
-        && roster.members.iter().any(|(id, entry)| *id != file.id && entry.disk.is_some())
-    {
-        return Err(MemberError::ForcedAgain);
-    }
-    if roster.members.len() > 1 {
-        let mut own = roster.members.remove(&file.id).ok_or(MemberError::Removed)?;
-        (own.is_leaving, own.member.is_learner) = (false, false);
-        roster.members = [(file.id, own)].into();
-        roster.cluster.incarnation = time::random().max(1);
-        if roster.serial > 0 {
-            roster.serial += FORCED_SERIALS;
-        }
-    }
-    if !identity::has_log(&folder.path) || !folder.path.join("state").exists() {
-        return Ok(());
-    }
-    let id = format!("{:x}", file.id);
-    let options =
-        |mode| RecoverOptions { data_dir: folder.path.clone(), survivors: BTreeMap::new(), mode };
-    let removed = replica::recover(&options(RecoverMode::DryRun), &id).await?.before.len() - 1;
-    if removed > 0 {
-        folder.save(file)?;
-        replica::recover(&options(RecoverMode::Write), &id).await?;
-        tracing::warn!(removed, "--force-new-cluster has removed the other members");
-    }
-    Ok(())
 }

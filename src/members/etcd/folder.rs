@@ -4,7 +4,6 @@
 //! or restore a member of etcd. With `--wal-dir`, the folder of the log is a link.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -15,12 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{MemberError, in_file};
 use super::options::Options;
-use crate::member::create_private;
+use crate::member::{create_private, load_json, save_json};
 
 const MEMBER_FILE: &str = "member.json";
 
 /// The content of `member.json`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MemberFile {
     /// The id of this member.
     pub(super) id: u64,
@@ -31,6 +30,15 @@ pub(super) struct MemberFile {
     /// Whether the last start had `--force-new-cluster`.
     #[serde(default)]
     pub(super) was_forced: bool,
+    /// Whether another member has gone on without this one.
+    #[serde(default)]
+    pub(super) is_replaced: bool,
+    /// Whether etcd's database was renamed after the takeover.
+    #[serde(default)]
+    pub(super) has_retired_database: bool,
+    /// The advertised peer URLs of the last start at which this folder was in its place.
+    #[serde(default)]
+    pub(super) advertised: Vec<String>,
     /// The newest roster that this member has seen.
     pub(super) roster: Roster,
 }
@@ -54,13 +62,7 @@ impl Folder {
 
     /// Reads the member's file, and checks that the log belongs to it. `None` before the first start.
     pub(super) fn load(&self, options: &Options) -> Result<Option<MemberFile>, MemberError> {
-        let path = self.path.join(MEMBER_FILE);
-        let file: Option<MemberFile> = match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            read => {
-                read.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(in_file(&path))?
-            }
-        };
+        let file: Option<MemberFile> = load_json(&self.path.join(MEMBER_FILE))?;
         let log = self.place_log(options.wal_dir.as_deref())?;
         let has_log = fs::read_dir(&log).is_ok_and(|mut files| files.next().is_some());
         let has_started = |file: &MemberFile| {
@@ -93,8 +95,6 @@ impl Folder {
 
     /// Replaces the member's file.
     pub(super) fn save(&self, file: &MemberFile) -> Result<(), MemberError> {
-        let path = self.path.join(MEMBER_FILE);
-        let text = serde_json::to_string(file).expect("the file has only numbers and texts");
-        identity::store(&path, &text).map_err(in_file(&path))
+        Ok(save_json(&self.path.join(MEMBER_FILE), file)?)
     }
 }

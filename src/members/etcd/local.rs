@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use base::model::{Feature, MemberList};
+use base::model::{Feature, MemberList, SERVER_VERSION};
 use etcd_api::{ClusterIdentity, PeerMetrics, Roster, RosterEntry};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use serde::{Deserialize, Serialize};
 use server::replica::{Peer, WantedServer};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::error::MemberError;
 use super::folder::MemberFile;
-use crate::member::gate_entry;
+use crate::member::{gate_entry, replaces};
 
 /// The header with the [`Greeting`] as JSON, in the request for an upgrade and in its answer.
 pub(super) const GREETING_HEADER: &str = "portolan-member";
@@ -53,6 +54,9 @@ pub(super) struct LocalMember {
     pub(super) disk: u64,
     /// The newest roster that it has seen.
     pub(super) roster: watch::Sender<Arc<Roster>>,
+    /// Is notified when another cluster answers at the URL of a member.
+    pub(super) refused: Notify,
+    is_replaced: AtomicBool,
 }
 
 impl LocalMember {
@@ -61,6 +65,8 @@ impl LocalMember {
             id: file.id,
             disk: file.disk,
             roster: watch::Sender::new(Arc::new(file.roster.clone())),
+            refused: Notify::new(),
+            is_replaced: AtomicBool::new(false),
         }
     }
 
@@ -68,9 +74,16 @@ impl LocalMember {
         Arc::clone(&self.roster.borrow())
     }
 
-    /// Keeps a roster if it is a newer one of this cluster.
+    pub(super) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
+    }
+
+    /// Keeps a roster if it is a newer one of this cluster, and notices one that has replaced this cluster.
     pub(super) fn adopt(&self, seen: Roster) {
         self.roster.send_if_modified(|known| {
+            if replaces(&seen.replaced, known.cluster.incarnation) {
+                return !self.is_replaced.swap(true, Ordering::Relaxed);
+            }
             let is_newer = seen.serial > known.serial && seen.cluster.matches(known.cluster);
             if is_newer {
                 *known = Arc::new(seen);
@@ -81,6 +94,9 @@ impl LocalMember {
 
     /// This member's entry in a roster, or the reason why it must stop.
     pub(super) fn entry<'a>(&self, roster: &'a Roster) -> Result<&'a RosterEntry, MemberError> {
+        if self.is_replaced() {
+            return Err(MemberError::Replaced);
+        }
         let entry = roster.members.get(&self.id).ok_or(MemberError::Removed)?;
         if entry.disk.is_some_and(|disk| disk != self.disk) {
             return Err(MemberError::LostData(self.id));
@@ -130,8 +146,10 @@ pub(super) fn wanted_servers(roster: &Roster) -> BTreeMap<u64, WantedServer> {
 
 /// The members in the form of gossip, from which the replica's gate reads their versions.
 pub(super) fn versions(roster: &Roster) -> MemberList {
+    // Before the first roster, only the data of etcd is written, which every founder has been able to read.
+    let unknown = if roster.serial == 0 { SERVER_VERSION } else { Feature::Spaces.version() };
     let server = |RosterEntry { member, version, .. }: &RosterEntry| {
-        gate_entry(DATACENTER, member.id, version.unwrap_or(Feature::Spaces.version()))
+        gate_entry(DATACENTER, member.id, version.unwrap_or(unknown))
     };
     roster.members.values().map(server).collect()
 }
@@ -147,8 +165,8 @@ mod tests {
         let member = |id, disk, incarnation| {
             let cluster = ClusterIdentity { id: 9, origin: 0, incarnation };
             let members = [(2, RosterEntry { disk: Some(20), ..RosterEntry::default() })].into();
-            let roster = Roster { cluster, serial: 1, members };
-            LocalMember::new(&MemberFile { id, disk, etcd_index: None, was_forced: false, roster })
+            let roster = Roster { cluster, serial: 1, members, ..Roster::default() };
+            LocalMember::new(&MemberFile { id, disk, roster, ..MemberFile::default() })
         };
         for (other, expected) in [
             (member(2, 20, 5), Ok(())),

@@ -13,7 +13,7 @@
 //! folder that the roster names (`local`).
 //!
 //! Start reading in `run.rs`. `first_start` finds the roster of a new member, and `takeover` reads a data
-//! folder of etcd. `corruption` compares the members' `hashes`, and `traffic` measures their connections.
+//! folder of etcd. `recovery` goes on without a majority. `corruption` compares the members' `hashes`, and `traffic` measures their connections.
 
 mod certificates;
 mod cluster;
@@ -28,6 +28,7 @@ mod options;
 mod peer_client;
 mod peer_server;
 mod ports;
+mod recovery;
 mod run;
 mod takeover;
 mod traffic;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::time;
@@ -21,9 +22,9 @@ use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde::de::DeserializeOwned;
 use support::tasks::blocking;
-use support::transport::{Encryption, Halves};
+use support::transport::Halves;
 use tls::Expect;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
@@ -31,7 +32,7 @@ use super::hashes::MemberHash;
 use super::local::{GREETING_HEADER, LocalMember};
 use super::options::Security;
 use super::traffic::Metered;
-use crate::member::{AddressBook, Stream};
+use crate::member::{AddressBook, Dialler, Stream};
 
 /// The path that answers with a member's newest roster.
 pub(super) const ROSTER_PATH: &str = "/portolan/roster";
@@ -59,6 +60,7 @@ struct Inner {
     public: std::sync::OnceLock<Vec<CertificateDer<'static>>>,
     expect: Expect,
     addresses: AddressBook,
+    is_muted: AtomicBool,
     /// The recent warnings, by URL and kind of error.
     warned: Mutex<BTreeMap<(String, ErrorKind), Instant>>,
 }
@@ -80,8 +82,30 @@ impl PeerClient {
             public: std::sync::OnceLock::new(),
             expect,
             addresses,
+            is_muted: AtomicBool::new(false),
             warned: Mutex::default(),
         })))
+    }
+
+    /// While this member may be a copy of another one, it opens no connection.
+    pub(super) fn set_muted(&self, is_muted: bool) {
+        self.0.is_muted.store(is_muted, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_muted(&self) -> bool {
+        self.0.is_muted.load(Ordering::Relaxed)
+    }
+
+    /// Whether a process with the id and the folder of `local` answers at the URLs of `member`.
+    pub(super) async fn finds_twin(&self, member: &Member, local: &LocalMember) -> bool {
+        let ask = |url: String| {
+            // A request without a greeting is refused, but the answer has one.
+            let read = move |response: Response<Incoming>| {
+                ready(Ok(response.headers().get(GREETING_HEADER) == Some(&local.greeting())))
+            };
+            async move { self.send(&url, Request::get(RAFT_PATH), read).await }.boxed()
+        };
+        first_answer(member, ROSTER_WAIT, ask).await == Some(true)
     }
 
     /// The rosters of all members but `own` that answer in time.
@@ -152,7 +176,8 @@ impl PeerClient {
             Request::get(RAFT_PATH).header(CONNECTION, "upgrade").header(UPGRADE, RAFT_PROTOCOL);
         let request = request.header(GREETING_HEADER, local.greeting());
         let read = |response: Response<Incoming>| async move {
-            local.check(response.headers()).map_err(io::Error::other)?;
+            let checked = local.check(response.headers());
+            checked.inspect_err(|_| local.refused.notify_one()).map_err(io::Error::other)?;
             let metrics = local.metrics_of(response.headers());
             halves(
                 hyper::upgrade::on(response)
@@ -188,6 +213,11 @@ impl PeerClient {
     }
 
     async fn connect(&self, url: &Url) -> io::Result<Box<dyn Stream>> {
+        if self.is_muted() {
+            return Err(io::Error::other(
+                "this member has moved, and waits until its cluster calls it",
+            ));
+        }
         let stream: Box<dyn Stream> = match &url.address {
             Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
             Address::Tcp(host, port) => Box::new(self.0.addresses.connect(host, *port).await?),
@@ -249,25 +279,13 @@ impl Inner {
 }
 
 /// Raft's way to other members. The address of a member is its peer URLs with commas between them.
-#[derive(Debug)]
-pub(super) struct RaftTransport(pub(super) PeerClient, pub(super) Arc<LocalMember>);
-
-impl Encryption for RaftTransport {
-    fn dial(&self, address: &str) -> Option<BoxFuture<'static, io::Result<Halves>>> {
+pub(super) fn dialler(client: PeerClient, local: Arc<LocalMember>) -> Dialler {
+    Dialler(Box::new(move |address| {
         let attempts = address
             .split(',')
-            .map(|url| self.0.clone().upgrade(url.to_owned(), Arc::clone(&self.1)).boxed());
-        Some(select_ok(attempts).map(|first| Ok(first?.0)).boxed())
-    }
-
-    /// Raft has no socket of its own.
-    fn connect(&self, _: TcpStream) -> BoxFuture<'static, io::Result<Halves>> {
-        ready(Err(ErrorKind::Unsupported.into())).boxed()
-    }
-
-    fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Halves>> {
-        self.connect(stream)
-    }
+            .map(|url| client.clone().upgrade(url.to_owned(), Arc::clone(&local)).boxed());
+        select_ok(attempts).map(|first| Ok(first?.0)).boxed()
+    }))
 }
 
 /// Takes a connection back from HTTP. No side sends anything before the upgrade is complete.

@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::lifecycle::Tasks;
 use etcd_api::VERSION;
@@ -21,27 +20,23 @@ use serde_json::{Value, json};
 use support::tasks::blocking;
 use support::transport::Halves;
 use tls::Credentials;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
 use super::certificates::names_address;
 use super::hashes::Hasher;
 use super::local::{GREETING_HEADER, LocalMember};
-use super::peer_client::{HASH_PATH, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, halves};
-use crate::member::{Stream, set_tcp_options};
+use super::peer_client::{HASH_PATH, PeerClient, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, halves};
+use crate::member::{Stream, accept_all};
 
-/// Maximum number of connections that are not upgraded, and for how long each may live.
-const HANDSHAKES_MAX: usize = 512;
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// Maximum size of a request in bytes.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
-/// The pause after a failed `accept`, for example because the process has no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves one peer URL.
 #[derive(Clone)]
 pub(super) struct PeerServer {
     pub(super) local: Arc<LocalMember>,
+    pub(super) client: PeerClient,
     pub(super) hasher: Arc<Hasher>,
     pub(super) credentials: Option<Credentials>,
     pub(super) checks_address: bool,
@@ -52,23 +47,8 @@ pub(super) struct PeerServer {
 impl PeerServer {
     /// Accepts connections until the future is dropped.
     pub(super) async fn run(self, listener: Listener, tasks: Tasks) {
-        let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-            let accepted = accept(&listener).await;
-            let Ok((stream, from)) =
-                accepted.inspect_err(|error| tracing::warn!(%error, "cannot accept a peer"))
-            else {
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            };
-            let served = tokio::time::timeout(HANDSHAKE_TIME, self.clone().serve(stream, from));
-            tasks.spawn_until_shutdown(async move {
-                if let Ok(Err(error)) = served.await {
-                    tracing::debug!(?from, %error, "a connection to the peer port has failed");
-                }
-                drop(permit);
-            });
-        }
+        accept_all(listener, tasks, move |stream, from| self.clone().serve(stream, from).boxed())
+            .await;
     }
 
     async fn serve(self, mut stream: Box<dyn Stream>, from: Option<IpAddr>) -> io::Result<()> {
@@ -102,6 +82,11 @@ impl PeerServer {
             .map_err(io::Error::other)?;
         let Some((upgrade, metrics)) = upgrade.lock().take() else { return Ok(()) };
         let halves = halves(upgrade.await.map_err(io::Error::other)?, metrics)?;
+        // The cluster has dialled this process, so it is no copy.
+        if self.client.is_muted() {
+            self.client.set_muted(false);
+            self.local.roster.send_modify(|_| {}); // the file gets the new place
+        }
         self.raft.send((halves, peer)).await.map_err(|_stopped| ErrorKind::BrokenPipe.into())
     }
 
@@ -167,15 +152,4 @@ impl PeerServer {
 fn member_json(member: &etcd_api::Member) -> Value {
     let etcd_api::Member { id, name, peer_urls, client_urls, is_learner } = member;
     json!({ "id": id, "peerURLs": peer_urls, "isLearner": is_learner, "name": name, "clientURLs": client_urls })
-}
-
-async fn accept(listener: &Listener) -> io::Result<(Box<dyn Stream>, Option<IpAddr>)> {
-    match listener {
-        Listener::Tcp(listener) => {
-            let (stream, from) = listener.accept().await?;
-            set_tcp_options(&stream)?;
-            Ok((Box::new(stream), Some(from.ip().to_canonical())))
-        }
-        Listener::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
-    }
 }

@@ -2,10 +2,11 @@
 
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
-use base::model::{Autopilot, MemberList};
+use base::model::MemberList;
 use base::telemetry::Metrics;
 use etcd_api::{Cluster, Serves};
 use etcd_v3::Keyspace;
@@ -18,20 +19,20 @@ use server::replica;
 use server::replica::ExplicitReplica;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
 
 use super::certificates::sign_own;
 use super::cluster::RosterCluster;
 use super::corruption::CorruptionChecker;
 use super::error::MemberError;
-use super::first_start::{Beginning, begin, check_origin, force_new_cluster};
+use super::first_start::{Beginning, begin, check_origin};
 use super::folder::Folder;
 use super::hashes::Hasher;
 use super::local::{DATACENTER, LocalMember, versions, wanted_servers};
 use super::options::Options;
-use super::peer_client::{PeerClient, RaftTransport};
+use super::peer_client::{PeerClient, dialler};
 use super::peer_server::PeerServer;
 use super::ports::{Port, Ports};
+use super::recovery::{check_place, force_new_cluster};
 use super::takeover::lock_out_etcd;
 use super::traffic::probe_peers;
 use crate::member;
@@ -40,8 +41,6 @@ use crate::member;
 const STOP_TIME: Duration = Duration::from_secs(2);
 /// How long a removed member goes on, so that the client which has removed it gets the answer.
 const REMOVAL_TIME: Duration = Duration::from_millis(300);
-/// After this time without a quorum, a restarted member answers what needs none, such as its status.
-const QUORUM_WAIT: Duration = Duration::from_secs(3);
 /// Maximum number of connections that wait for Raft.
 const CONNECTIONS_WAITING_MAX: usize = 64;
 
@@ -50,7 +49,9 @@ pub fn run(options: Options) -> Result<(), MemberError> {
     let ended = member::block_on(|raft_runtime| run_until_stopped(options, raft_runtime))?;
     match ended {
         // As in etcd this is no failure, so a service manager does not start the member again.
-        Err(removed @ MemberError::Removed) => tracing::warn!("{removed}"),
+        Err(removed @ (MemberError::Removed | MemberError::Replaced)) => {
+            tracing::warn!("{removed}");
+        }
         other => other?,
     }
     tracing::info!("closed etcd server");
@@ -71,27 +72,28 @@ struct Process {
     peer_tasks: Tasks,
 }
 
-async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result<(), MemberError> {
-    let mut signals = Signals::new().map_err(NodeError::Runtime)?;
-    let folder = Folder::open(&options.data_dir)?;
+fn make_certificates(options: &mut Options, folder: &Folder) -> Result<(), MemberError> {
     let client_urls =
         [&options.listen.clients[..], &options.listen.http, &options.client_urls].concat();
     sign_own(&mut options.client_security, &folder.path.join("fixtures/client"), &client_urls)?;
-    sign_own(
-        &mut options.peer_security,
-        &folder.path.join("fixtures/peer"),
-        &options.listen.peers,
-    )?;
+    sign_own(&mut options.peer_security, &folder.path.join("fixtures/peer"), &options.listen.peers)
+}
+
+async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result<(), MemberError> {
+    let mut signals = Signals::new().map_err(NodeError::Runtime)?;
+    let folder = Folder::open(&options.data_dir)?;
+    make_certificates(&mut options, &folder)?;
     let client = PeerClient::new(&options.peer_security, member::AddressBook::open(&folder.path))?;
     let Beginning { mut file, rows } = begin(&options, folder.load(&options)?, &client).await?;
+    check_place(&options, &mut file, &client).await?;
     // A start that fails here leaves no member behind, so that the next one can have other flags.
     let mut ports = Ports::open(&options, &raft_runtime)?;
+    lock_out_etcd(&options)?;
     if options.forces_new_cluster {
-        force_new_cluster(&folder, &mut file).await?;
+        force_new_cluster(&options, &folder, &mut file, &client).await?;
     }
     file.was_forced = options.forces_new_cluster;
     folder.save(&file)?;
-    lock_out_etcd(&options)?;
     let (member, cluster) = (format!("{:x}", file.id), format!("{:x}", file.roster.cluster.id));
     tracing::info!(
         name = options.name,
@@ -124,14 +126,16 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     let ended = tokio::select! {
         Err(error) = process.serve_clients(&cluster, &mut ports) => Err(error),
         Err(error) = check_origin(&process.local, &process.client) => Err(error),
-        ended = cluster.apply_rosters(&process.folder, file, gate) => ended,
+        ended = cluster.apply_rosters(&process.folder, file, gate, &process.client) => ended,
         ended = member::wait_for_end(&cluster.server.replica, &mut signals, tasks) => ended.map_err(Into::into),
     };
     systemd::report_stopping();
     if matches!(ended, Err(MemberError::Removed)) {
         tokio::time::sleep(REMOVAL_TIME).await;
     }
-    cluster.server.hand_over().await;
+    if !process.local.is_replaced() {
+        cluster.server.hand_over().await;
+    }
     process.tasks.stop(STOP_TIME).await;
     cluster.server.stop().await;
     process.peer_tasks.stop_tasks().await;
@@ -151,8 +155,15 @@ impl Process {
             let (local, checks_address) =
                 (Arc::clone(&self.local), self.options.peer_security.checks_address);
             let hasher = Arc::clone(&self.hasher);
-            let server =
-                PeerServer { local, hasher, credentials, checks_address, raft: raft.clone() };
+            let client = self.client.clone();
+            let server = PeerServer {
+                local,
+                client,
+                hasher,
+                credentials,
+                checks_address,
+                raft: raft.clone(),
+            };
             self.peer_tasks.spawn_until_shutdown(server.run(socket, self.peer_tasks.clone()));
         }
         let server =
@@ -163,7 +174,8 @@ impl Process {
         }
         let servers = ServerCluster::new(server.replica.clone(), roster.cluster.id, tasks);
         let (local, options) = (Arc::clone(&self.local), Arc::clone(&self.options));
-        let cluster = Arc::new(RosterCluster { local, server, servers, options });
+        let cluster =
+            Arc::new(RosterCluster { local, server, servers, options, has_joined: false.into() });
         tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_store());
         tasks.spawn_until_shutdown(Arc::clone(&cluster).follow_peers(self.client.clone()));
         tasks.spawn_until_shutdown(probe_peers(Arc::clone(&self.local), self.client.clone()));
@@ -174,32 +186,21 @@ impl Process {
 
     fn replica_options(&self) -> replica::Options {
         let raft = &self.options.raft;
+        let dialler = dialler(self.client.clone(), Arc::clone(&self.local));
+        let runtime = self.raft_runtime.clone();
         replica::Options {
-            dir: self.folder.path.clone(),
-            number: self.local.id,
-            id: format!("{:x}", self.local.id),
             name: self.options.name.clone(),
             datacenter: DATACENTER.to_owned(),
             heartbeat: raft.heartbeat,
             election: raft.election,
             leader_hold: self.options.api.request_timeout(),
-            wait_default: Duration::from_mins(1),
-            wait_max: Duration::from_mins(1),
             snapshot_every: raft.snapshot_every,
             // Under a heavy load, a low count would cause many snapshots a second.
             snapshot_pause: Duration::from_millis(raft.snapshot_every).min(Duration::from_secs(30)),
             keep_behind: raft.keep_behind,
-            segment_bytes: replica::Options::SEGMENT_BYTES,
-            runtime: self.raft_runtime.clone(),
             sync: raft.sync,
-            wire: Some(Arc::new(RaftTransport(self.client.clone(), Arc::clone(&self.local)))),
             metrics: self.metrics.clone(),
-            // Only autopilot reads these.
-            address: String::new(),
-            expect: 0,
-            autopilot: Autopilot::default(),
-            reconnect_timeout: Duration::MAX,
-            dismiss: mpsc::channel(1).0,
+            ..member::default_options(self.folder.path.clone(), self.local.id, dialler, runtime)
         }
     }
 
@@ -230,24 +231,16 @@ impl Process {
         for port in take(&mut ports.metrics) {
             serve(port, Serves::Metrics);
         }
-        let has_served = cluster
-            .read_local()
-            .is_ok_and(|read| self.local.entry(&read.roster).is_ok_and(|own| own.disk.is_some()));
-        let mut publishing = Box::pin(cluster.publish());
-        let is_late =
-            timeout(if has_served { QUORUM_WAIT } else { Duration::MAX }, &mut publishing)
-                .await
-                .is_err();
-        if !is_late {
-            self.start_hash_checks(cluster).await?;
+        // Old members can be a majority, although another one has replaced their cluster.
+        tokio::join!(cluster.ask_peers(&self.client), Box::pin(cluster.publish()));
+        if self.local.is_replaced() {
+            return Ok(()); // `apply_rosters` stores that, and ends the member
         }
+        self.start_hash_checks(cluster).await?;
         for (port, serves) in take(&mut ports.clients) {
             serve(port, serves);
         }
-        if is_late {
-            publishing.await;
-            self.start_hash_checks(cluster).await?;
-        }
+        cluster.has_joined.store(true, Ordering::Relaxed);
         tracing::info!("published local member to cluster through raft");
         tracing::info!("ready to serve client requests");
         systemd::report_ready();

@@ -1,9 +1,26 @@
 //! What `portolan etcd` and `portolan zookeeper` share. Both run a replica without gossip or an agent.
+//!
+//! Each has a roster of its own, because their operators name servers in different ways. These rules hold for both:
+//!
+//! - **A cluster that was replaced stops.** A member that goes on without its majority begins a new incarnation,
+//!   which names the earlier ones (`lineage`). Every member asks the others about that before it serves clients,
+//!   and whenever one of them refuses it.
+//! - **Only an answer can stop a member,** and it comes from an address that the member has dialled. So a copy
+//!   that is recovered elsewhere can't stop the original.
+//! - **A recovery deletes nothing.** A folder that is given up stays readable (`stopped`).
 
 mod addresses;
+mod files;
+mod lineage;
 mod process;
+mod replica;
 mod sockets;
+mod stopped;
 
 pub(super) use addresses::AddressBook;
-pub(super) use process::{block_on, create_private, gate_entry, wait_for_end};
-pub(super) use sockets::{Stream, open_port, resolve, set_tcp_options};
+pub(super) use files::{load_json, move_if_present, save_json};
+pub(super) use lineage::{begin_incarnation, is_majority, keep_only, replaces};
+pub(super) use process::{block_on, create_private, gate_entry, stop_signal, wait_for_end};
+pub(super) use replica::{Dialler, default_options, replace_roster};
+pub(super) use sockets::{Stream, accept_all, is_free_here, open_port, resolve};
+pub use stopped::{SnapshotError, save_etcd_snapshot, save_zookeeper_snapshot};

@@ -23,6 +23,11 @@ pub(crate) fn block_on<F: Future>(run: impl FnOnce(Handle) -> F) -> Result<F::Ou
     Ok(ended)
 }
 
+pub(crate) async fn stop_signal(signals: &mut Signals) {
+    while signals.next().await == Received::Reload {}
+    tracing::info!("received signal; shutting down");
+}
+
 /// Waits for a signal, or for a fault of the replica or of the tasks on either runtime.
 pub(crate) async fn wait_for_end(
     replica: &Replica,
@@ -30,12 +35,8 @@ pub(crate) async fn wait_for_end(
     tasks: [&Tasks; 2],
 ) -> Result<(), NodeError> {
     let mut faults = replica.fault();
-    let stopped = async { while signals.next().await == Received::Reload {} };
     let fault = tokio::select! {
-        () = stopped => {
-            tracing::info!("received signal; shutting down");
-            return Ok(());
-        }
+        () = stop_signal(signals) => return Ok(()),
         Ok(fault) = faults.wait_for(Option::is_some) => fault.clone(),
         () = tasks[0].failed() => None,
         () = tasks[1].failed() => None,

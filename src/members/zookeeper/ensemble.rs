@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt as _;
 use node::zookeeper::count_followers;
 use server::replica::ExplicitReplica;
-use zookeeper_api::{Ensemble, Mode};
+use zookeeper_api::{Ensemble, Mode, Reconfig, Reconfiguring};
 
+use super::line::text_of;
 use super::local::LocalServer;
+use super::options::LocalReads;
 
 /// A server with its replica.
 pub(super) struct RosterEnsemble {
@@ -15,6 +18,9 @@ pub(super) struct RosterEnsemble {
     pub(super) server: ExplicitReplica,
     /// Whether this server has its place in the roster and in Raft.
     pub(super) is_member: AtomicBool,
+    pub(super) is_observer: AtomicBool,
+    /// Whether it has caught up, and has seen that no majority has run without it since.
+    pub(super) is_up_to_date: AtomicBool,
 }
 
 impl RosterEnsemble {
@@ -43,9 +49,28 @@ impl Ensemble for RosterEnsemble {
         let Some(roster) = self.local.roster().filter(|_| !self.local.is_standalone()) else {
             return String::new();
         };
-        let lines =
-            roster.servers.iter().map(|(id, entry)| format!("server.{id}={}\n", entry.line));
-        lines.chain([format!("version={:x}", roster.serial)]).collect()
+        format!("{}version={:x}", text_of(&roster.listed()), roster.version())
+    }
+
+    fn leading_server(&self) -> Option<(u64, String)> {
+        let roster = self.local.roster()?;
+        let id = roster.id_of(self.leader()?)?;
+        Some((id, roster.servers[&id].line.endpoints().next()?.host.clone()))
+    }
+
+    fn reads_locally(&self) -> bool {
+        match self.local.options.local_reads {
+            LocalReads::Never => false,
+            LocalReads::AsObserver => self.is_observer.load(Ordering::Relaxed),
+            LocalReads::Always => true,
+        }
+    }
+
+    fn reconfigure(self: Arc<Self>, request: Reconfig) -> Option<Reconfiguring> {
+        let participants_min = self.local.options.reconfiguration.as_ref()?.participants_min;
+        let has_port = !self.local.is_standalone();
+        has_port
+            .then(|| async move { self.change_servers(&request, participants_min).await }.boxed())
     }
 
     fn followers(&self) -> Option<(usize, usize)> {

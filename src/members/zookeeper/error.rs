@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use node::NodeError;
+use server::replica::RecoverError;
 
 use super::line::Endpoint;
 
@@ -30,15 +31,23 @@ pub enum MemberError {
         then gets the tree from the others", .log.display(), .folder.display()
     )]
     LostLog { log: PathBuf, folder: PathBuf },
-    #[error("dataLogDir has changed. Undo that, or move {} to {}", .found.display(), .wanted.display())]
+    #[error("dataLogDir has changed. Undo that, or move {} to {}. If this dataDir is a copy with its own log, remove its link portolan/raft/log instead", .found.display(), .wanted.display())]
     LogElsewhere { found: PathBuf, wanted: PathBuf },
     #[error("{path} is the data of server.{1}. Correct myid, or move that folder away to get the tree from the others", path = .0.display())]
     OtherId(PathBuf, u64),
     #[error(
-        "dataDir belongs to an ensemble, but the file has no server.N lines. To shrink an ensemble, remove one line \
-        at a time from the files of the other servers, and restart these"
+        "dataDir belongs to an ensemble whose other servers still run, but the file doesn't list them. Stop them first \
+        to go on alone, or remove one line at a time from all files"
     )]
     NotAlone,
+    #[error(
+        "another server has replaced this ensemble after the loss of its majority. This server joins it while that one \
+        runs and both files list both. `portolan zookeeper snapshot` saves the old tree. To serve it, create the file \
+        `force-new-ensemble` in the dataDir of only one old server or copy, which must not reach the new ensemble"
+    )]
+    Replaced,
+    #[error("cannot go on without the other servers: {0}")]
+    Recover(#[from] RecoverError),
     #[error("a newer version has written the list of servers; upgrade this server")]
     NewerRoster,
 }

@@ -4,20 +4,30 @@
 //! of the servers may be the first to run. So the founders choose the first roster with one instance of Paxos.
 //! A server that has seen an ensemble takes no part in that, and waits until the leader adds its folder.
 //! With `db.autocreate=false`, the same holds for a server without the file `initialize`.
+//!
+//! A standalone server has no port for other servers. So the founders also ask the absent ones as clients.
 
+use std::io;
 use std::time::Duration;
 
 use base::time;
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 use super::error::MemberError;
 use super::folder::{lacks_marker, remove_marker};
 use super::local::LocalServer;
 use super::messages::{Reports, Request, participants};
 use super::roster::Roster;
+use crate::member::is_majority;
 
 /// How long a majority waits for the other servers, which may have data.
-const ABSENT_WAIT: Duration = Duration::from_secs(2);
+const ABSENT_WAIT: Duration = Duration::from_secs(5);
+/// How long the answer to `srvr` may take, and how many of its bytes are read.
+const PROBE_WAIT: Duration = Duration::from_secs(3);
+const PROBE_BYTES_MAX: u64 = 4096;
 /// The shortest pause between two attempts. A random part keeps proposers from interrupting each other.
 const PAUSE_MILLIS: u64 = 100;
 
@@ -63,28 +73,82 @@ impl LocalServer {
                 remove_marker(&self.options)?;
                 return Ok(roster);
             }
-            let founders = self.ask_founders(&Request::Report).await?;
+            self.ask_to_observe().await;
+            let mut founders = self.ask_founders(&Request::Report).await?;
+            if let Some(found) = &founders
+                && self.finds_lone_server(found).await
+            {
+                founders = None;
+            }
             majority_since = founders.as_ref().map(|_| majority_since.unwrap_or_else(time::now));
+            let mut spread_millis = PAUSE_MILLIS;
             let has_waited = majority_since.is_some_and(|since| since.elapsed() >= ABSENT_WAIT);
             if let Some(founders) =
                 founders.filter(|found| has_waited || found.len() == voters.len())
             {
+                let began = time::now();
                 self.propose(&founders).await?;
+                // On slow machines, the other proposer needs as long for an attempt without interruption.
+                spread_millis += 3 * u64::try_from(began.elapsed().as_millis()).unwrap_or(0);
             }
             if self.roster().is_none() {
                 self.warn_if_late(self.reason_to_wait());
                 tokio::time::sleep(Duration::from_millis(
-                    PAUSE_MILLIS + time::random() % PAUSE_MILLIS,
+                    PAUSE_MILLIS + time::random() % spread_millis,
                 ))
                 .await;
             }
         }
     }
 
+    /// Whether a participant that is no founder may serve a tree.
+    async fn finds_lone_server(&self, founders: &Reports) -> bool {
+        let ports = &self.options.client_ports;
+        let plain = ports.iter().find(|port| port.key == "clientPort");
+        let mut probes = Vec::new();
+        for (id, line) in self
+            .options
+            .lines
+            .iter()
+            .filter(|(id, line)| !line.is_observer && !founders.contains_key(id))
+        {
+            let client = line.client.as_ref().or(ports.first().map(|port| &port.endpoint));
+            let Some((quorum, client)) = line.endpoints().next().zip(client) else { continue };
+            let is_plain = plain.is_some() || line.client.is_some();
+            // With TLS only the open port shows the server, and on a shared host that may be a founder's.
+            let has_host =
+                |id| self.options.lines[id].endpoints().any(|own| own.host == quorum.host);
+            if is_plain || !founders.keys().any(has_host) {
+                probes.push(timeout(
+                    PROBE_WAIT,
+                    self.probe(*id, &quorum.host, client.port, is_plain),
+                ));
+            }
+        }
+        join_all(probes).await.iter().any(|found| matches!(found, Ok(Ok(true))))
+    }
+
+    async fn probe(&self, id: u64, host: &str, port: u16, is_plain: bool) -> io::Result<bool> {
+        let mut stream = self.addresses.connect(host, port).await?;
+        if is_plain {
+            let mut answer = String::new();
+            stream.write_all(b"srvr").await?;
+            stream.take(PROBE_BYTES_MAX).read_to_string(&mut answer).await?;
+            if !answer.lines().any(|line| line.starts_with("Mode: ")) {
+                return Ok(false);
+            }
+            self.forbid_founding();
+        }
+        self.warn(&format!(
+            "server.{id} serves clients at {host}:{port}, so this server starts no empty tree. Restart that one with these lines"
+        ));
+        Ok(true)
+    }
+
     fn reason_to_wait(&self) -> &'static str {
         if !self.may_found() {
             "this server has no data, and waits until the ensemble adds it. That needs a majority of servers \
-             that have their data, and have its line in their files"
+             that have their data, and a myid that no other server has"
         } else if lacks_marker(&self.options) {
             "this server has no data, and db.autocreate is false, so it waits for servers that have the tree. \
              To start with an empty tree, create the file `initialize` in the dataDir of each server"
@@ -124,7 +188,7 @@ impl LocalServer {
             let has_granted = match request {
                 Request::Prepare(ballot) => acceptor.promised == *ballot,
                 Request::Accept(proposal) => acceptor.accepted.as_ref() == Some(proposal),
-                Request::Report | Request::Raft { .. } => true,
+                Request::Report | Request::Raft { .. } | Request::Observe { .. } => true,
             };
             has_granted
                 && !report.lacks_marker
@@ -132,7 +196,7 @@ impl LocalServer {
                 && participants(&report.lines) == voters
         });
         let has_majority =
-            reports.len() * 2 > voters.len() && reports.contains_key(&self.options.id);
+            is_majority(reports.len(), voters.len()) && reports.contains_key(&self.options.id);
         Ok((has_majority && self.may_found()).then_some(reports))
     }
 }

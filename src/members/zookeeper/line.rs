@@ -7,6 +7,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// Maximum number of servers, as in ZooKeeper's manual.
+pub const SERVERS_MAX: usize = 255;
+
 /// The lines of one file, by the ids of their servers.
 pub type Lines = BTreeMap<u64, Line>;
 
@@ -60,6 +63,21 @@ impl Line {
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.addresses.iter().map(|address| &address.quorum)
     }
+
+    /// Whether only the server itself can use this line.
+    pub(super) fn has_wildcard(&self) -> bool {
+        self.endpoints().any(Endpoint::is_wildcard)
+    }
+
+    pub(super) fn replace_wildcards(&mut self, host: IpAddr) {
+        for address in self.addresses.iter_mut().filter(|address| address.quorum.is_wildcard()) {
+            address.quorum.host = host.to_string();
+        }
+    }
+
+    pub(super) fn shares_endpoint(&self, other: &Self) -> bool {
+        self.endpoints().any(|own| other.endpoints().any(|endpoint| endpoint == own))
+    }
 }
 
 impl FromStr for Line {
@@ -90,6 +108,11 @@ impl FromStr for Line {
         };
         Ok(Self { addresses, is_observer: observes == Some(true), client })
     }
+}
+
+/// The lines as a file has them.
+pub(super) fn text_of(lines: &Lines) -> String {
+    lines.iter().map(|(id, line)| format!("server.{id}={line}\n")).collect::<Vec<_>>().concat()
 }
 
 fn split_host(text: &str) -> Result<(String, &str), LineError> {

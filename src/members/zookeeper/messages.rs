@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::folder::ServerFile;
 use super::founding::{Ballot, Proposal};
-use super::line::Lines;
+use super::line::{Line, Lines};
 use crate::member::Stream;
 
 /// Each message has these bytes, its length, and JSON.
@@ -27,6 +27,8 @@ pub(super) enum Request {
     Accept(Proposal),
     /// Continues with Raft's protocol, if the other server is of this ensemble.
     Raft { ensemble: u64 },
+    /// Asks to be added as an observer. A server of an earlier release closes the connection.
+    Observe { id: u64, line: Line },
 }
 
 /// The state of a server after a request.
@@ -39,6 +41,23 @@ pub(super) struct Report {
     /// Whether the server has no data, and may not form an ensemble either.
     #[serde(default)]
     pub(super) lacks_marker: bool,
+    /// Whether it has `reconfigEnabled=true`.
+    #[serde(default)]
+    pub(super) reconfigures: bool,
+    /// The ports at which it listens for servers and clients.
+    #[serde(default)]
+    pub(super) ports: Vec<u16>,
+    /// A server of an earlier release doesn't report this.
+    pub(super) standing: Option<Standing>,
+}
+
+/// What the others need to know about a server before they go on without a majority.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Standing {
+    pub(super) has_leader: bool,
+    pub(super) has_force_file: bool,
+    /// The term and the index of the end of its log.
+    pub(super) last_entry: Option<(u64, u64)>,
 }
 
 /// The reports of the servers that have answered, by their ids.

@@ -28,6 +28,38 @@ pub struct Options {
     pub snapshot_every: u64,
     pub sync: replica::Sync,
     pub api: zookeeper_api::Options,
+    /// Present if clients may change the servers.
+    pub reconfiguration: Option<Reconfiguration>,
+    pub local_reads: LocalReads,
+    pub web_ports: Vec<WebPort>,
+}
+
+/// The options of `reconfig`.
+pub struct Reconfiguration {
+    /// The file that gets the new lines.
+    pub file: Option<PathBuf>,
+    pub participants_min: usize,
+}
+
+/// When a server answers reads without asking the leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LocalReads {
+    Never,
+    AsObserver,
+    Always,
+}
+
+/// A port for HTTP.
+pub struct WebPort {
+    pub endpoint: Endpoint,
+    pub pages: Pages,
+}
+
+#[derive(Clone)]
+pub enum Pages {
+    /// The commands of the `AdminServer`, below this path.
+    Commands(String),
+    Metrics,
 }
 
 /// A port for clients.

@@ -1,21 +1,20 @@
 //! Opens connections to other servers.
 
-use std::fmt;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join_all, ready, select_ok};
-use support::transport::{Encryption, Halves};
-use tokio::net::TcpStream;
+use futures::future::{join_all, select_ok};
+use support::transport::Halves;
 use tokio::time::timeout;
 
 use super::error::MemberError;
-use super::line::{Endpoint, Line};
+use super::line::{Endpoint, Line, Lines};
 use super::local::LocalServer;
 use super::messages::{Report, Reports, Request, receive, send};
-use crate::member::Stream;
+use crate::member::{Dialler, Stream, replaces};
 
 /// How long a server waits for the report of another.
 const REPORT_WAIT: Duration = Duration::from_secs(3);
@@ -26,7 +25,7 @@ enum PeerError {
     #[error("{}", tls::explain(.0, tls::Peer::Server).unwrap_or_else(|| .0.to_string()))]
     Connection(#[from] io::Error),
     #[error(
-        "{0}. All servers must run `portolan zookeeper`, agree about sslQuorum, and trust each other"
+        "{0}. Unless it has just stopped: all servers must run `portolan zookeeper`, agree about sslQuorum, and trust each other"
     )]
     NoReport(io::Error),
     #[error("the server at its address has the myid {0}")]
@@ -36,6 +35,21 @@ enum PeerError {
         move their data away"
     )]
     OtherEnsemble,
+    #[error("it has gone on without the majority, and has replaced this server's ensemble")]
+    Successor,
+    #[error(
+        "it still belongs to the ensemble that was replaced. It leaves that when it reaches this server"
+    )]
+    Predecessor,
+}
+
+/// The result of a request to several servers.
+pub(super) struct Answers {
+    pub(super) reports: Reports,
+    /// The servers whose hosts have refused the connection, so that their processes have ended.
+    pub(super) ended: BTreeSet<u64>,
+    /// The number of servers that run, but can't take part.
+    pub(super) unusable: usize,
 }
 
 struct Answer {
@@ -46,15 +60,71 @@ struct Answer {
 impl LocalServer {
     /// Sends a request to all servers including this one, and adopts their rosters.
     pub(super) async fn ask_all(&self, request: &Request) -> Result<Reports, MemberError> {
+        Ok(self.ask_these(self.known_lines(), request).await?.reports)
+    }
+
+    pub(super) async fn ask_these(
+        &self,
+        mut others: Lines,
+        request: &Request,
+    ) -> Result<Answers, MemberError> {
         let mut reports = Reports::from([(self.options.id, self.answer(request)?)]);
-        let mut others = self.known_lines();
+        let mut unusable = 0;
+        let mut ended = BTreeSet::new();
         others.remove(&self.options.id);
         let answers = join_all(others.iter().map(|(id, line)| self.ask(*id, line, request))).await;
-        for Answer { report, .. } in answers.into_iter().flatten() {
-            report.file.roster.iter().try_for_each(|roster| self.adopt(roster))?;
-            reports.insert(report.id, report);
+        for (id, answer) in others.into_keys().zip(answers) {
+            match answer {
+                Ok(Answer { report, .. }) => {
+                    report.file.roster.iter().try_for_each(|roster| self.adopt(roster))?;
+                    reports.insert(id, report);
+                }
+                Err(error) if error.kind() == ErrorKind::ConnectionRefused => ended.extend([id]),
+                Err(error) => unusable += usize::from(error.kind() == ErrorKind::NotConnected),
+            }
         }
-        Ok(reports)
+        Ok(Answers { reports, ended, unusable })
+    }
+
+    /// Names this server to the others, whose files may lack it. A new participant observes until they list it.
+    pub(super) async fn ask_to_observe(&self) {
+        let id = self.options.id;
+        let mut others = self.known_lines();
+        let is_new = self.roster().is_none() && !self.may_found();
+        let may_observe =
+            |own: &Line| own.is_observer || is_new || self.options.reconfiguration.is_some();
+        let Some(line) = others.remove(&id).filter(may_observe) else { return };
+        let request = Request::Observe { id, line };
+        let mut attempts = Vec::new();
+        for (other, line) in &others {
+            for endpoint in line.endpoints() {
+                attempts
+                    .push(timeout(REPORT_WAIT, self.ask_at(*other, endpoint, &request).boxed()));
+            }
+        }
+        join_all(attempts).await;
+    }
+
+    /// Refuses a server of another ensemble, and stores it if that has replaced this one.
+    fn check_ensemble(&self, report: &Report) -> Result<(), PeerError> {
+        let Some((own, other)) = self.roster().zip(report.file.roster.as_ref()) else {
+            return Ok(());
+        };
+        if own.ensemble == other.ensemble {
+            return Ok(());
+        }
+        if replaces(&own.replaced, other.ensemble) {
+            return Err(PeerError::Predecessor);
+        }
+        if !replaces(&other.replaced, own.ensemble) {
+            return Err(PeerError::OtherEnsemble);
+        }
+        if report.lines.contains_key(&self.options.id) && self.lines().contains_key(&report.id) {
+            self.set_aside(None).map_err(io::Error::other)?;
+        } else {
+            self.update(|file| file.history.is_replaced = true).map_err(io::Error::other)?;
+        }
+        Err(PeerError::Successor)
     }
 
     /// Tries all addresses of a server at once, and logs a failure.
@@ -89,11 +159,10 @@ impl LocalServer {
         };
         send(&mut stream, request).await?;
         let report: Report = receive(&mut stream).await.map_err(PeerError::NoReport)?;
+        // This comes first, because a server without lines has no id.
+        self.check_ensemble(&report)?;
         if report.id != id {
             return Err(PeerError::OtherId(report.id));
-        }
-        if self.ensemble().zip(report.file.ensemble()).is_some_and(|(own, other)| own != other) {
-            return Err(PeerError::OtherEnsemble);
         }
         Ok(Answer { report, stream })
     }
@@ -110,25 +179,6 @@ impl LocalServer {
 }
 
 /// Raft's way to other servers. The address of a server is its id.
-pub(super) struct RaftTransport(pub(super) Arc<LocalServer>);
-
-impl fmt::Debug for RaftTransport {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("RaftTransport")
-    }
-}
-
-impl Encryption for RaftTransport {
-    fn dial(&self, address: &str) -> Option<BoxFuture<'static, io::Result<Halves>>> {
-        Some(Arc::clone(&self.0).dial(address.parse().ok()).boxed())
-    }
-
-    /// Raft has no socket of its own.
-    fn connect(&self, _: TcpStream) -> BoxFuture<'static, io::Result<Halves>> {
-        ready(Err(ErrorKind::Unsupported.into())).boxed()
-    }
-
-    fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Halves>> {
-        self.connect(stream)
-    }
+pub(super) fn dialler(local: Arc<LocalServer>) -> Dialler {
+    Dialler(Box::new(move |address| Arc::clone(&local).dial(address.parse().ok()).boxed()))
 }

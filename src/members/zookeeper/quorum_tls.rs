@@ -36,17 +36,16 @@ impl QuorumTls {
         Ok(Box::new(stream))
     }
 
-    /// `hosts` are those of all servers.
+    /// `hosts` are those of all servers, and the address of the connection.
     pub(super) async fn accept(
         &self,
-        stream: TcpStream,
-        mut hosts: Vec<String>,
+        stream: Box<dyn Stream>,
+        hosts: &[String],
     ) -> io::Result<Box<dyn Stream>> {
-        hosts.push(stream.peer_addr()?.ip().to_canonical().to_string());
         let stream = TlsAcceptor::from(self.credentials.server().ok_or(ErrorKind::NotFound)?)
             .accept(stream)
             .await?;
-        self.check(stream.get_ref().1.peer_certificates(), &hosts)?;
+        self.check(stream.get_ref().1.peer_certificates(), hosts)?;
         Ok(Box::new(stream))
     }
 

@@ -7,21 +7,29 @@ use base::time;
 use serde::{Deserialize, Serialize};
 use server::replica::{Peer, WantedServer};
 
-use super::line::{Endpoint, Line, Lines};
+use super::line::{Endpoint, Line, Lines, SERVERS_MAX};
 use super::messages::{Report, Reports};
 
 /// The servers of an ensemble.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Roster {
     /// The random number that tells ensembles apart.
     pub(super) ensemble: u64,
     /// The number of changes. The first roster has 0, and is not in the store.
     pub(super) serial: u64,
     pub(super) servers: BTreeMap<u64, Entry>,
+    /// The earlier ensembles whose tree this one continues.
+    #[serde(default)]
+    pub(super) replaced: Vec<u64>,
+    /// Whether `reconfig` has changed the servers, so that the files are outdated.
+    #[serde(default)]
+    pub(super) is_dynamic: bool,
+    /// The serial number at which the text of `/zookeeper/config` last changed.
+    pub(super) listed_since: Option<u64>,
 }
 
 /// One server of a roster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// The number of its data folder, which is also its number in Raft.
     pub(super) disk: u64,
@@ -29,6 +37,9 @@ pub(super) struct Entry {
     pub(super) line: Line,
     /// A removed server stays until Raft has removed it, because its address is needed until then.
     pub(super) is_leaving: bool,
+    /// Whether it is an observer that only its own file lists.
+    #[serde(default)]
+    pub(super) is_guest: bool,
 }
 
 impl Roster {
@@ -36,17 +47,58 @@ impl Roster {
     /// of the lines, and not only of the founders.
     pub(super) fn first(lines: &Lines, founders: &Reports) -> Self {
         let servers = lines.iter().filter(|(_, line)| !line.is_observer).map(|(id, line)| {
-            let absent = (time::random().max(1), Feature::ZooKeeper.version());
+            let oldest = founders.values().map(|report| report.version).min();
+            let absent = (time::random().max(1), oldest.unwrap_or(Feature::ZooKeeper.version()));
             let (disk, version) =
                 founders.get(id).map_or(absent, |report| (report.file.disk, report.version));
-            (*id, Entry { disk, version, line: line.clone(), is_leaving: false })
+            (*id, Entry { disk, version, line: line.clone(), ..Entry::default() })
         });
-        Self { ensemble: time::random(), serial: 0, servers: servers.collect() }
+        Self { ensemble: time::random(), servers: servers.collect(), ..Self::default() }
     }
 
     /// The id of the server with this folder.
     pub(super) fn id_of(&self, disk: u64) -> Option<u64> {
         self.servers.iter().find(|(_, entry)| entry.disk == disk).map(|(id, _)| *id)
+    }
+
+    /// Where the others call the server with this folder.
+    pub(super) fn own_endpoints(&self, disk: u64) -> Vec<Endpoint> {
+        let own = self.servers.values().filter(|entry| entry.disk == disk);
+        own.flat_map(|entry| entry.line.endpoints()).cloned().collect()
+    }
+
+    /// The version that clients see.
+    pub(super) fn version(&self) -> u64 {
+        self.listed_since.unwrap_or(self.serial)
+    }
+
+    /// The lines that clients see.
+    pub(super) fn listed(&self) -> Lines {
+        let listed = self.servers.iter().filter(|(_, entry)| !entry.is_guest);
+        listed.map(|(id, entry)| (*id, entry.line.clone())).collect()
+    }
+
+    /// The same without the servers that are being removed.
+    pub(super) fn staying(&self) -> Lines {
+        self.listed().into_iter().filter(|(id, _)| !self.servers[id].is_leaving).collect()
+    }
+
+    /// Whether no server is of a release that would undo a change which its file lacks.
+    pub(super) fn is_upgraded(&self) -> bool {
+        self.servers.values().all(|entry| entry.version >= Feature::DynamicEnsemble.version())
+    }
+
+    /// Adds the servers that have asked to observe and that answer, and follows their addresses.
+    pub(super) fn admit(&mut self, guests: Lines, reports: &Reports) {
+        for (id, line) in guests {
+            let is_free = self
+                .servers
+                .get(&id)
+                .map_or(self.servers.len() < SERVERS_MAX, |entry| entry.is_guest);
+            if let Some(report) = reports.get(&id).filter(|_| is_free) {
+                self.servers.insert(id, Entry { is_guest: true, ..Entry::new(line, Some(report)) });
+            }
+        }
     }
 
     /// The roster that follows from the reports, which include the leader's.
@@ -62,13 +114,16 @@ impl Roster {
             }
             let mut lines = [leader]
                 .into_iter()
-                .chain(reports.values())
+                .chain(reports.values().filter(|_| !self.is_dynamic))
                 .filter_map(|report| report.lines.get(id));
-            if let Some(line) = lines.find(|line| !line.endpoints().any(Endpoint::is_wildcard)) {
+            if let Some(line) = lines.find(|line| !line.has_wildcard() && !entry.is_guest) {
                 let is_observer = entry.line.is_observer;
                 entry.line.clone_from(line);
                 entry.line.is_observer = is_observer;
             }
+        }
+        if self.is_dynamic {
+            return next;
         }
         // One role changes at a time, because each change alters who decides about the next.
         let mut ids = leader.lines.keys().chain(next.servers.keys());
@@ -86,15 +141,14 @@ impl Roster {
         let agreed = lines.clone().find(|line| {
             lines.clone().filter(|other| role(*other) == role(*line)).count() >= needed
         })?;
-        let present = self.servers.get(&id).filter(|entry| !entry.is_leaving);
+        let present = self.servers.get(&id).filter(|entry| !entry.is_leaving && !entry.is_guest);
         if role(agreed) == role(present.map(|entry| &entry.line)) {
             return None;
         }
         let Some(line) = agreed.cloned() else {
             return Some(Entry { is_leaving: true, ..present?.clone() });
         };
-        let report = reports.get(&id)?;
-        Some(Entry { disk: report.file.disk, version: report.version, line, is_leaving: false })
+        Some(Entry::new(line, Some(reports.get(&id)?)))
     }
 
     /// The membership that Raft shall have next, if it has these voters. The address of a server is its id.
@@ -125,29 +179,40 @@ impl Roster {
 }
 
 impl Entry {
+    /// A server without a report gets a folder that doesn't exist, until it answers.
+    pub(super) fn new(line: Line, report: Option<&Report>) -> Self {
+        let absent = (time::random().max(1), Feature::DynamicEnsemble.version());
+        let (disk, version) = report.map_or(absent, |report| (report.file.disk, report.version));
+        Self { disk, version, line, ..Self::default() }
+    }
+
     pub(super) fn votes(&self) -> bool {
         !self.is_leaving && !self.line.is_observer
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::folder::ServerFile;
     use super::*;
 
-    /// Each word is the file of a server, or `-` if that is down. Each letter is the role in a line.
-    fn reports(files: &str) -> Reports {
+    /// Each word is the file of a server, or `-` if that is down. Each letter is the role in a line, and `_` is none.
+    pub(in crate::zookeeper) fn reports(files: &str) -> Reports {
         let report = |(id, roles): (u64, &str)| {
-            let line = |role| if role == 'o' { "a:1:2:observer" } else { "a:1:2" }.parse().unwrap();
-            let lines = (1..).zip(roles.chars().map(line)).collect();
+            let line = |(id, role): (u64, char)| {
+                let role = if role == 'o' { "observer" } else { "participant" };
+                (id, format!("s{id}:1:2:{role}").parse().unwrap())
+            };
+            let lines =
+                (1..).zip(roles.chars()).filter(|(_, role)| *role != '_').map(line).collect();
             (
                 id,
                 Report {
                     id,
-                    version: 9,
+                    version: base::model::SERVER_VERSION,
                     lines,
                     file: ServerFile { disk: id, ..ServerFile::default() },
-                    lacks_marker: false,
+                    ..Report::default()
                 },
             )
         };

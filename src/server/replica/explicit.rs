@@ -102,6 +102,19 @@ impl ExplicitReplica {
         self.replica.inner.raft.redirect(server, Some(address));
     }
 
+    /// The term and the index of the last entry in the log.
+    pub fn last_entry(&self) -> Option<(u64, u64)> {
+        self.replica.inner.raft.last_entry()
+    }
+
+    /// The servers whose votes an election may need, also during a change of the membership.
+    pub fn electorate(&self) -> BTreeMap<NodeId, Peer> {
+        let status = self.replica.inner.raft.now();
+        let mut peers = Arc::unwrap_or_clone(status.peers);
+        peers.retain(|node, _| status.voters.contains(node));
+        peers
+    }
+
     /// A key of the local store, however old that is.
     pub fn local_entry(&self, key: &str) -> Option<Arc<KvEntry>> {
         self.replica.inner.view.entry(key)

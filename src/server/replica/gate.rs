@@ -5,16 +5,24 @@
 
 use access::Facts as _;
 use base::codec;
-use base::model::{AUTHORITY_KEY, Command, DATACENTERS_PREFIX, Feature, Member, Unavailable};
+use base::limits::{COMMAND_BYTES_MAX, SPACE_COMMAND_BYTES_MAX};
+use base::model::{
+    AUTHORITY_KEY, Command, DATACENTERS_PREFIX, Feature, Member, Space, Unavailable,
+};
 use raft::NodeId;
 
 use super::handle::Inner;
+
+/// Whether a command needs [`Feature::LargeEntries`]. Earlier releases refuse a node of ZooKeeper above 3 MiB.
+pub(super) fn is_large(space: Space, command: &[u8]) -> bool {
+    command.len() > if space == Space::ZOOKEEPER { 3 << 20 } else { COMMAND_BYTES_MAX }
+}
 
 impl Inner {
     /// Whether every server can read what this feature needs.
     pub(super) fn supports(&self, feature: Feature) -> bool {
         // An older server can't follow a log that has such commands already, so it must not hold up the others.
-        if matches!(feature, Feature::Spaces | Feature::ZooKeeper)
+        if matches!(feature, Feature::Spaces | Feature::ZooKeeper | Feature::LargeEntries)
             && self.view.spaces().use_feature(feature)
         {
             return true;
@@ -52,13 +60,34 @@ impl Inner {
             Command::RestoreParts { .. } | Command::RestoreAll { .. } => self.view.has_links(),
             _ => false,
         };
-        if meets_links { Some(Feature::Datacenters) } else { command.needs() }
+        let for_links = meets_links.then_some(Feature::Datacenters);
+        for_links.into_iter().chain(command.needs()).max_by_key(|feature| feature.version())
+    }
+
+    /// Refuses an encoded command that is too long for this server or another one.
+    pub(super) fn admit_length(&self, command: &[u8]) -> Result<(), Unavailable> {
+        let (needs_feature, most) = match Command::space_of(command) {
+            Some((space, _)) => (is_large(space, command), SPACE_COMMAND_BYTES_MAX),
+            None => (false, COMMAND_BYTES_MAX),
+        };
+        let length = command.len();
+        let why = if length > most {
+            format!("command of {length} bytes, at most {most}")
+        } else if needs_feature && !self.supports(Feature::LargeEntries) {
+            format!(
+                "not all servers can read a command of {length} bytes yet; start, upgrade or remove them"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Unavailable::NotApplied(why))
     }
 
     /// Refuses an encoded command that this server or another one can't read.
     pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
         let needs = match Command::space_of(command) {
             Some((space, version)) => {
+                self.admit_length(command)?;
                 self.view.spaces().reads(space, version).then_some(Some(space.needs()))
             }
             None => codec::decode::<Command>(command).ok().map(|command| self.needs(&command)),

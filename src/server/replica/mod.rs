@@ -55,7 +55,9 @@ pub use consensus::Consensus;
 pub use explicit::{ExplicitReplica, Reachability, WantedServer};
 pub use handle::Replica;
 pub use raft::{Peer, Sync, Timeouts};
-pub use recover::{RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, recover};
+pub use recover::{
+    RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, read_copy, recover,
+};
 pub use server_client::ServerClient;
 pub use space::SpaceHandle;
 pub use start::{Options, StartError, open_state_machine, start, start_as};

@@ -5,11 +5,13 @@
 //! committed. The data of this server becomes the data of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use base::space::Machine;
 use raft::{NodeId, Peer, Recovery, StateMachine as _};
 
 use super::start::{StartError, open_state_machine};
+use crate::store::Store;
 
 /// What to recover, and how.
 #[derive(Debug, Clone)]
@@ -85,6 +87,30 @@ pub async fn recover(options: &RecoverOptions, id: &str) -> Result<RecoveryRepor
     let report = recover_log(&recovery, options, id).await;
     recovery.close().await;
     report
+}
+
+/// Applies the whole log in a copy of a data folder, and reads a keyspace. No server can use the copy afterwards.
+///
+/// # Errors
+///
+/// [`RecoverError`] if the folder has no data or is damaged.
+pub async fn read_copy<M: Machine, T>(
+    copy: &Path,
+    read: impl FnOnce(&M) -> T,
+) -> Result<T, RecoverError> {
+    let recovery = Recovery::open(&copy.join("raft")).await.map_err(fault)?;
+    let applied = apply_log(&recovery, copy).await;
+    recovery.close().await;
+    applied?;
+    let (_store, view) = Store::open(&copy.join("state")).map_err(StartError::from)?;
+    Ok(read(view.spaces().machine()))
+}
+
+async fn apply_log(recovery: &Recovery, folder: &Path) -> Result<(), RecoverError> {
+    let machine = open_state_machine(folder)?;
+    let members = recovery.summary(machine.position().as_deref()).await.map_err(fault)?.members;
+    let any = members.keys().next().copied().unwrap_or_default();
+    recovery.rewrite(any, members, machine).await.map(drop).map_err(fault)
 }
 
 async fn recover_log(

@@ -9,7 +9,7 @@ use zookeeper_tree::Tree;
 use crate::mailbox::Notification;
 use crate::watches::Hub;
 
-const PATH: &str = "/zookeeper/config";
+pub(crate) const PATH: &str = "/zookeeper/config";
 
 pub(crate) struct ConfigNode {
     /// The text, and the tree's zxid at its last change.

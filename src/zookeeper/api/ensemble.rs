@@ -1,5 +1,26 @@
 //! What a server needs to know about the ensemble that it belongs to.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use zookeeper_proto::ErrorCode;
+
+/// The request `reconfig`. Commas separate the items of each list.
+#[derive(Clone, Debug, Default)]
+pub struct Reconfig {
+    /// The lines of the servers to add or to change.
+    pub joining: String,
+    /// The ids of the servers to remove.
+    pub leaving: String,
+    /// The lines of all servers, in place of the two other lists.
+    pub members: String,
+    /// The version that the configuration must have.
+    pub version: Option<u64>,
+}
+
+/// A change of the servers. It begins when it is polled.
+pub type Reconfiguring = BoxFuture<'static, Result<(), ErrorCode>>;
+
 /// The role of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
@@ -31,9 +52,24 @@ pub trait Ensemble: Send + Sync {
         None
     }
 
+    /// The number and the host of the leader, for the `AdminServer`.
+    fn leading_server(&self) -> Option<(u64, String)> {
+        None
+    }
+
     /// Further keys and values for the word `conf`.
     fn settings(&self) -> Vec<(String, String)> {
         Vec::new()
+    }
+
+    /// Whether reads come from this server's tree as it is. Only `sync` asks the leader then.
+    fn reads_locally(&self) -> bool {
+        false
+    }
+
+    /// Prepares a change of the servers, if clients can make one.
+    fn reconfigure(self: Arc<Self>, _request: Reconfig) -> Option<Reconfiguring> {
+        None
     }
 
     /// Whether clients must prove who they are, because the cluster requires tokens.

@@ -30,9 +30,10 @@ mod watches;
 mod words;
 
 pub use auth::{AuthOptions, JaasError, SaslUsers};
-pub use ensemble::{Ensemble, Mode};
+pub use ensemble::{Ensemble, Mode, Reconfig, Reconfiguring};
 pub use limits::FRAME_BYTES_MAX;
 pub use options::Options;
 pub use secure::{ClientAuth, KeyStore, StoreFormat, Tls, TlsOptions, follow_files, names_host};
 pub use server::{Load, Server};
-pub use words::{ConnectionStats, WordOptions};
+pub use words::{ConnectionStats, WordOptions, admin_command, prometheus_page};
+pub use zookeeper_proto::ErrorCode;

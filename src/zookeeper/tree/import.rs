@@ -1,12 +1,12 @@
 //! Builds a tree from the nodes of another ensemble.
 
 use base::model::ClusterTime;
-use zookeeper_proto::{Acl, ErrorCode, Stat};
+use zookeeper_proto::{Acl, CreateKind, ErrorCode, Stat};
 
 use crate::Tree;
 use crate::edit::Edit;
 use crate::limits::NODES_MAX;
-use crate::node::{CONFIG, Node, Versions};
+use crate::node::{BUILT_IN, CONFIG, Lifetime, Node, Versions};
 use crate::tree::check_path;
 
 /// How far an import raises the zxid: 4,096 elections, each of which raises the upper half.
@@ -45,6 +45,23 @@ impl Builder {
         self.0.adopt(node)?;
         self.raise_zxid(czxid.max(mzxid).max(pzxid));
         Ok(())
+    }
+
+    /// Makes an added node a container, or gives it a time to live. That time begins with the restore.
+    pub fn set_kind(&mut self, path: &str, kind: CreateKind) {
+        let lifetime = match kind {
+            CreateKind::Container => Lifetime::Container(None),
+            CreateKind::Ttl(millis) => {
+                Lifetime::Ttl { millis: millis.unsigned_abs(), deadline: ClusterTime(0) }
+            }
+            _ => return,
+        };
+        if let Some(mut node) =
+            self.0.nodes.get(path).filter(|_| !BUILT_IN.contains(&path)).cloned()
+        {
+            node.lifetime = Some(Box::new(lifetime));
+            self.0.put(&node);
+        }
     }
 
     fn raise_zxid(&mut self, zxid: i64) {

@@ -16,6 +16,11 @@ impl Tree {
         self.events.after(zxid)
     }
 
+    /// Whether a client with these identities may set the data of a node.
+    pub fn may_write(&self, path: &str, ids: &[Id]) -> bool {
+        self.permitted(path, Acl::WRITE, ids).is_ok()
+    }
+
     pub(crate) fn permitted(&self, path: &str, perms: i32, ids: &[Id]) -> Result<&Node, ErrorCode> {
         let node = self.nodes.get(path).ok_or(ErrorCode::NoNode)?;
         acl::check(&node.acl, perms, ids).map(|()| node)

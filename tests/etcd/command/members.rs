@@ -74,7 +74,8 @@ async fn a_cluster_grows_moves_and_loses_its_founder() {
     b.stop(Signal::KILL).await;
     c.stop(Signal::KILL).await;
     c.start(&["--force-new-cluster"]).is_ready().await;
-    b.start(&[]).logs("cluster ID mismatch").await;
+    b.start(&["--force-new-cluster"]).fails_with("would split the cluster").await;
+    assert_eq!(b.start(&[]).exit_code().await, Some(0));
     assert_eq!(at_c.ok(&["member", "list"]).await.lines().count(), 1);
     assert_eq!(at_c.ok(&["get", "key"]).await, "key\nkept");
 }

@@ -3,5 +3,5 @@
 mod members;
 mod mistakes;
 mod peers;
-mod process;
+pub(crate) mod process;
 mod start;

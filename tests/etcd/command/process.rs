@@ -12,18 +12,18 @@ use tokio::process::{Child, Command};
 use crate::etcd::harness::Endpoint;
 use crate::harness::{free_address, program, until};
 
-pub(super) const LIMIT: Duration = Duration::from_mins(1);
+pub(crate) const LIMIT: Duration = Duration::from_mins(1);
 
 /// A member, whose name is its address. Dropping it kills it.
-pub(super) struct Member {
-    pub(super) address: Ipv4Addr,
-    pub(super) peer_url: String,
+pub(crate) struct Member {
+    pub(crate) address: Ipv4Addr,
+    pub(crate) peer_url: String,
     folder: TempDir,
     child: Option<Child>,
 }
 
 impl Member {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (address, folder) = (free_address(), TempDir::new().expect("a temporary folder"));
         std::os::unix::fs::symlink(program(), folder.path().join("etcd"))
             .expect("a link to the program");
@@ -31,16 +31,16 @@ impl Member {
     }
 
     /// A file in the member's working folder. Its data folder is `data`.
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    pub(super) fn endpoint(&self) -> Endpoint {
+    pub(crate) fn endpoint(&self) -> Endpoint {
         Endpoint::at(self.address)
     }
 
     /// A command with the flags that etcd and `etcdutl snapshot restore` share.
-    pub(super) fn command(&self, program: &Path, words: &[&str]) -> Command {
+    pub(crate) fn command(&self, program: &Path, words: &[&str]) -> Command {
         let mut command = Command::new(program);
         command.env_clear().current_dir(&self.folder).kill_on_drop(true).args(words);
         command.args([
@@ -54,11 +54,11 @@ impl Member {
     }
 
     /// Starts our program under the name `etcd`.
-    pub(super) fn start(&mut self, flags: &[&str]) -> &mut Self {
+    pub(crate) fn start(&mut self, flags: &[&str]) -> &mut Self {
         self.start_program(&self.path("etcd"), flags)
     }
 
-    pub(super) fn start_program(&mut self, program: &Path, flags: &[&str]) -> &mut Self {
+    pub(crate) fn start_program(&mut self, program: &Path, flags: &[&str]) -> &mut Self {
         let url = self.endpoint().url();
         let mut command =
             self.command(program, &["--listen-client-urls", &url, "--advertise-client-urls", &url]);
@@ -75,19 +75,19 @@ impl Member {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
-    pub(super) async fn logs(&self, text: &str) {
+    pub(crate) async fn logs(&self, text: &str) {
         until(&format!("{} logs {text:?}", self.address), LIMIT, || async {
             self.log().contains(text).then_some(())
         })
         .await;
     }
 
-    pub(super) async fn is_ready(&self) {
+    pub(crate) async fn is_ready(&self) {
         self.logs("ready to serve client requests").await;
     }
 
     /// Waits for the end of the process, and returns its exit code.
-    pub(super) async fn exit_code(&mut self) -> Option<i32> {
+    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
         let mut child = self.child.take().expect("the member was started");
         tokio::time::timeout(LIMIT, child.wait())
             .await
@@ -96,12 +96,12 @@ impl Member {
             .code()
     }
 
-    pub(super) async fn fails_with(&mut self, text: &str) {
+    pub(crate) async fn fails_with(&mut self, text: &str) {
         assert_eq!(self.exit_code().await, Some(1));
         assert!(self.log().contains(text), "the log lacks {text:?}");
     }
 
-    pub(super) async fn stop(&mut self, signal: Signal) -> Option<i32> {
+    pub(crate) async fn stop(&mut self, signal: Signal) -> Option<i32> {
         let id =
             self.child.as_ref().and_then(Child::id).and_then(|id| Pid::from_raw(id.cast_signed()));
         kill_process(id.expect("the member runs"), signal).expect("the signal is sent");
@@ -118,7 +118,7 @@ impl Drop for Member {
 }
 
 /// The flag `--initial-cluster` for these members.
-pub(super) fn initial_cluster(members: &[&Member]) -> String {
+pub(crate) fn initial_cluster(members: &[&Member]) -> String {
     let pairs: Vec<String> =
         members.iter().map(|member| format!("{}={}", member.address, member.peer_url)).collect();
     format!("--initial-cluster={}", pairs.join(","))

@@ -69,8 +69,16 @@ async fn the_folder_of_a_single_member_is_taken_over_without_loss() {
     assert_eq!(etcdctl.ok(&["get", "key"]).await, "key\nnew");
     assert_eq!(member.stop(Signal::INT).await, Some(0));
 
+    assert!(!member.path("data/member/snap/db").exists());
     assert_ne!(member.start_program(&etcd, &["--wal-dir=wal"]).exit_code().await, Some(0));
+    member.start(&["--wal-dir=wal"]).is_ready().await;
+    member.stop(Signal::TERM).await;
     fs::remove_dir(member.path("wal/ffffffffffffffff-ffffffffffffffff.wal")).unwrap();
+    fs::rename(
+        member.path("data/member/snap/db.before-portolan"),
+        member.path("data/member/snap/db"),
+    )
+    .unwrap();
     member.start_program(&etcd, &["--wal-dir=wal", "--enable-v2"]).is_ready().await;
     member.logs("notifying init daemon").await;
     assert_eq!(etcdctl.ok(&["get", "key"]).await, "key\nold");
@@ -81,6 +89,23 @@ async fn the_folder_of_a_single_member_is_taken_over_without_loss() {
         fs::remove_dir_all(member.path(ours)).unwrap();
     }
     member.start(&["--wal-dir=wal"]).fails_with("v2 API").await;
+}
+
+/// That release doesn't record entries that change no key.
+#[tokio::test]
+async fn the_folder_of_etcd_3_4_is_taken_over_after_an_orderly_stop() {
+    let Some(old) = Release::v3_4() else { return };
+    let mut member = Member::new();
+    let etcdctl = old.etcdctl(member.endpoint());
+    member.start_program(&old.program("etcd"), &[]).is_ready().await;
+    member.logs("set the initial cluster version").await;
+    etcdctl.ok(&["put", "key", "old"]).await;
+    etcdctl.ok(&["lease", "grant", "1000"]).await;
+    etcdctl.ok(&["alarm", "list"]).await;
+    member.stop(Signal::TERM).await;
+    member.start(&[]).is_ready().await;
+    assert_eq!(etcdctl.ok(&["get", "key"]).await, "key\nold");
+    assert!(etcdctl.ok(&["lease", "list"]).await.starts_with("found 1 leases"));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Runs `portolan etcd`.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use cli_base::console::{Console, DONE, FAILED};
 
@@ -11,19 +13,39 @@ use crate::etcd_import::Import;
 /// The exit code of a Go program whose command line is wrong.
 const WRONG_FLAG: u8 = 2;
 
-/// Runs a server in place of etcd, or imports a snapshot of etcd.
+/// Runs a server in place of etcd, or imports or saves a snapshot.
 ///
 /// Without a subcommand it takes etcd's flags, ETCD_* variables and configuration file, and uses only the
 /// ports that they name. So does this program under the name etcd. "etcd --help" lists the flags.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Etcd {
-    Import(Import),
+    Import(Box<Import>),
+    /// Writes the file of "etcdctl snapshot save" from the data folder of a stopped member.
+    ///
+    /// The folder stays as it is. The file has every write of the v3 API that this member has received, and
+    /// another member may have later ones. The command needs room for a copy of the folder beside the file.
+    Snapshot {
+        /// The folder "portolan" in --wal-dir, if the member has that option.
+        #[arg(long, value_name = "path")]
+        log: Option<PathBuf>,
+        #[arg(value_name = "DATA_DIR")]
+        data_dir: PathBuf,
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
 }
 
 impl Etcd {
     pub(crate) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let Self::Import(import) = self;
-        import.run(console).await
+        match self {
+            Self::Import(import) => import.run(console).await,
+            Self::Snapshot { log, data_dir, file } => {
+                let revision =
+                    members::save_etcd_snapshot(&data_dir, log.as_deref(), &file).await?;
+                console.print(format_args!("Saved revision {revision} at {}", file.display()))?;
+                Ok(DONE)
+            }
+        }
     }
 }
 
@@ -33,7 +55,7 @@ pub(crate) fn server_arguments(args: &[String]) -> Option<&[String]> {
     match args {
         [program, flags @ ..] if is_etcd(program) => Some(flags),
         [_, command, flags @ ..] if command == "etcd" => {
-            flags.first().is_none_or(|word| word != "import").then_some(flags)
+            flags.first().is_none_or(|word| word != "import" && word != "snapshot").then_some(flags)
         }
         _ => None,
     }

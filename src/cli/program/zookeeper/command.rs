@@ -15,7 +15,9 @@ const INVALID: u8 = 2;
 /// The arguments of the server, if the command line `args` starts one.
 pub(crate) fn server_arguments(args: &[String]) -> Option<&[String]> {
     let [_, command, words @ ..] = args else { return None };
-    (command == "zookeeper" && words.first().is_none_or(|word| word != "import")).then_some(words)
+    (command == "zookeeper"
+        && words.first().is_none_or(|word| word != "import" && word != "snapshot"))
+    .then_some(words)
 }
 
 /// Runs the server until it stops, and returns the exit code.

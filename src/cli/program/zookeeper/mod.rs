@@ -1,11 +1,13 @@
 //! `portolan zookeeper zoo.cfg`: takes the place of ZooKeeper's server, with its file and its Java properties.
 //!
 //! `table` says of each key whether it is honoured, refused or needless. `properties` reads Java's format, and
-//! `values` gathers the keys from all sources. `options`, `servers` and `security` check them, and
-//! `node::zookeeper_member` runs the server. Start reading in `command.rs`.
+//! `values` gathers the keys from all sources, including the variables of `images`.
+//! `options`, `servers` and `security` check them, and
+//! `members::zookeeper` runs the server. Start reading in `command.rs`.
 
 mod command;
 mod error;
+mod images;
 mod options;
 mod properties;
 mod security;

@@ -3,12 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use members::zookeeper::{ClientPort, Endpoint, Line, Options};
+use members::zookeeper::{
+    ClientPort, Endpoint, Line, LocalReads, Options, Pages, Reconfiguration, WebPort,
+};
 use server::replica;
 use zookeeper_api::{FRAME_BYTES_MAX, WordOptions};
 use zookeeper_tree::Policy;
 
 use super::error::ConfigError;
+use super::images::PROMETHEUS;
 use super::values::Values;
 use super::{security, servers};
 
@@ -26,6 +29,15 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
         log_dir: Some(log_dir.clone()),
     };
     let skips_sync = values.turns_off("forceSync", "no", ["yes", "true"])?;
+    let reconfiguration = Reconfiguration {
+        file: values.path("dynamicConfigFile"),
+        participants_min: if values.is_on("standaloneEnabled")? { 2 } else { 1 },
+    };
+    let reads = [
+        ("observer", LocalReads::AsObserver),
+        ("true", LocalReads::Always),
+        ("false", LocalReads::Never),
+    ];
     Ok(Options {
         id,
         is_standalone: lines.len() == 1 && values.is_on("standaloneEnabled")?,
@@ -41,6 +53,9 @@ pub(super) fn read(values: &Values) -> Result<Options, ConfigError> {
         snapshot_every: values.positive::<u32>("snapCount")?.into(),
         sync: if skips_sync { replica::Sync::Never } else { replica::Sync::Always },
         api: api(values, words)?,
+        reconfiguration: values.is_on("reconfigEnabled")?.then_some(reconfiguration),
+        local_reads: values.choice("portolan.localReads", &reads)?,
+        web_ports: admin_port(values)?.into_iter().chain(metrics_port(values)?).collect(),
         lines,
         data_dir,
         log_dir,
@@ -112,6 +127,52 @@ fn endpoint(values: &Values, key: &str) -> Result<Option<Endpoint>, ConfigError>
             Ok(port.map(|port| Endpoint { host: host.unwrap_or(Endpoint::ANY).to_owned(), port }))
         }
     }
+}
+
+fn admin_port(values: &Values) -> Result<Option<WebPort>, ConfigError> {
+    let is_wanted = match values.text("admin.enableServer") {
+        Some(_) => values.is_on("admin.enableServer")?,
+        None => values.text("admin.serverPort").is_some(),
+    };
+    if !is_wanted {
+        return Ok(None);
+    }
+    if values.is_on("admin.forceHttps")? || values.is_on("admin.needClientAuth")? {
+        tracing::warn!(
+            "the AdminServer stays closed, because it has no TLS. Use the four-letter words"
+        );
+        return Ok(None);
+    }
+    let pages = Pages::Commands(values.text("admin.commandURL").unwrap_or_default().to_owned());
+    web_port(values, ["admin.serverAddress", "admin.serverPort"], 8080, pages)
+}
+
+fn metrics_port(values: &Values) -> Result<Option<WebPort>, ConfigError> {
+    let key = "metricsProvider.className";
+    let classes = [
+        (PROMETHEUS, true),
+        ("org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", false),
+        ("org.apache.zookeeper.metrics.impl.NullMetricsProvider", false),
+    ];
+    if values.text(key).is_none() || !values.choice(key, &classes)? {
+        return Ok(None);
+    }
+    web_port(values, ["metricsProvider.httpHost", "metricsProvider.httpPort"], 7000, Pages::Metrics)
+}
+
+/// With the port 0, ZooKeeper takes any free one, which operators use to get it out of their way.
+fn web_port(
+    values: &Values,
+    [host_key, port_key]: [&str; 2],
+    default: u16,
+    pages: Pages,
+) -> Result<Option<WebPort>, ConfigError> {
+    let host = values.text(host_key).unwrap_or(Endpoint::ANY).trim_matches(['[', ']']).to_owned();
+    if !Endpoint::is_host(&host) {
+        return Err(values.invalid(host_key, "expected one address or name"));
+    }
+    let port = values.number(port_key)?.unwrap_or(default);
+    Ok((port != 0).then_some(WebPort { endpoint: Endpoint { host, port }, pages }))
 }
 
 fn sync_limit(values: &Values) -> Result<Option<Duration>, ConfigError> {

@@ -35,6 +35,10 @@ pub(super) fn auth(values: &Values) -> Result<AuthOptions, ConfigError> {
 }
 
 fn sasl_users(values: &Values) -> Result<SaslUsers, ConfigError> {
+    if let Some(text) = &values.extras.logins {
+        return SaslUsers::from_jaas(text, "Server")
+            .map_err(|error| values.invalid("ZOO_SERVER_USERS", error));
+    }
     let Some(location) = values.text(JAAS_FILE) else { return Ok(SaslUsers::default()) };
     // Java also takes a URL, and a second `=` for "only this file".
     let text = read_text(location.trim_start_matches('=').trim_start_matches("file:").as_ref())?;

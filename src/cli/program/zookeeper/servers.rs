@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use members::zookeeper::{Endpoint, Line, Lines};
+use members::zookeeper::{Endpoint, Line, Lines, SERVERS_MAX};
 
 use super::error::ConfigError;
 use super::properties::read_text;
 use super::values::Values;
 
-/// Maximum number of servers, as in ZooKeeper's manual.
-const SERVERS_MAX: usize = 255;
-
 /// Returns the id of this server, and the lines, which include its own.
 pub(super) fn read(values: &Values, data_dir: &Path) -> Result<(u64, Lines), ConfigError> {
     let lines = lines(values)?;
+    // The script of an image keeps an existing file too.
+    let given = values.extras.id.filter(|_| !data_dir.join("myid").exists());
+    let own_id = || given.map_or_else(|| my_id(data_dir), Ok);
     let may_stand_alone = values.is_on("standaloneEnabled")?;
     let id = match lines.keys().next() {
         // Debian's `myid` has a sentence until the operator sets up an ensemble.
@@ -26,8 +26,8 @@ pub(super) fn read(values: &Values, data_dir: &Path) -> Result<(u64, Lines), Con
                 "server.N, which standaloneEnabled=false and dynamicConfigFile need,".to_owned(),
             ));
         }
-        Some(only) if may_stand_alone && lines.len() == 1 => my_id(data_dir).unwrap_or(*only),
-        Some(_) => my_id(data_dir)?,
+        Some(only) if may_stand_alone && lines.len() == 1 => own_id().unwrap_or(*only),
+        Some(_) => own_id()?,
     };
     if lines.values().all(|line| line.is_observer) {
         return Err(ConfigError::NoParticipant);
@@ -38,15 +38,22 @@ pub(super) fn read(values: &Values, data_dir: &Path) -> Result<(u64, Lines), Con
 fn lines(values: &Values) -> Result<Lines, ConfigError> {
     let (mut lines, mut taken) = (Lines::new(), BTreeSet::new());
     for key in values.keys_of("server.*") {
-        let id = key
+        let id: u64 = key
             .trim_start_matches("server.")
             .parse()
             .map_err(|_invalid| values.invalid(key, "expected a number after the dot"))?;
-        let line: Line = values
+        let mut line: Line = values
             .text(key)
             .unwrap_or_default()
             .parse()
             .map_err(|error| values.invalid(key, error))?;
+        match values.number::<u64>(&format!("weight.{id}"))? {
+            Some(0) => line.is_observer = true,
+            Some(2..) => {
+                tracing::warn!("weight.{id} counts as 1, because each participant has one vote");
+            }
+            _ => {}
+        }
         if !line.endpoints().all(|endpoint| taken.insert(endpoint.to_string()))
             || lines.insert(id, line).is_some()
         {

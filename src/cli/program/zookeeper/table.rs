@@ -4,7 +4,9 @@ use Treatment::{Honoured, Needless, Refused, Warned};
 
 pub(super) const USAGE: &str = "Usage: portolan zookeeper [-Dzookeeper.KEY=VALUE]... ZOO_CFG
        portolan zookeeper [-Dzookeeper.KEY=VALUE]... PORT DATA_DIR [TICK_TIME [MAX_CLIENT_CNXNS]]
-       portolan zookeeper import [OPTIONS] HOST:PORT";
+       portolan zookeeper                  with the variables of an image, such as ZOO_SERVERS
+       portolan zookeeper import [OPTIONS] HOST:PORT
+       portolan zookeeper snapshot DATA_DIR FILE";
 
 /// What a key does here.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +40,9 @@ const ROWS: &[Row] = &[
     row(Honoured, "client.portUnification", "false", "Accepts TLS at `clientPort` too."),
     row(Honoured, "clientPortListenBacklog", "", "How many new connections may wait, by default 4,096."),
     row(Honoured, "server.*", "", "A server of the ensemble."),
-    row(Honoured, "dynamicConfigFile", "", "A file with the `server.N` lines. It is read at the start, and never written."),
+    row(Honoured, "dynamicConfigFile", "", "A file with the `server.N` lines. It is rewritten after each `reconfig`."),
+    row(Honoured, "reconfigEnabled", "false", "Lets clients that may write `/zookeeper/config` change the servers."),
+    row(Honoured, "weight.*", "1", "With 0, the server is an observer. A weight above 1 counts as 1, with a warning."),
     row(Honoured, "standaloneEnabled", "true", "Lets a single server run without a port for others."),
     row(Honoured, "quorumListenOnAllIPs", "false", "Listens for other servers on all addresses."),
     row(Honoured, "tickTime", "3000", "The unit of `syncLimit` and of the default timeouts of sessions, in milliseconds."),
@@ -47,12 +51,19 @@ const ROWS: &[Row] = &[
     row(Honoured, "minSessionTimeout maxSessionTimeout", "", "The bounds of a session's timeout in milliseconds, by default 2 and 20 ticks."),
     row(Honoured, "maxClientCnxns", "60", "Maximum number of connections from one address, or 0 for any."),
     row(Honoured, "maxCnxns", "50000", "Maximum number of all connections, or 0 for any."),
-    row(Honoured, "jute.maxbuffer", "1048575", "Maximum size of a request in bytes. More than 3 MiB is refused."),
+    row(Honoured, "jute.maxbuffer", "1048575", "Maximum size of a request in bytes. More than 64 MiB is refused."),
+    row(Honoured, "portolan.localReads", "observer", "Whether reads may be stale until a `sync`, as in ZooKeeper: `true`, `false`, or only on an `observer`."),
     row(Honoured, "portolan.maxWatches", "1000000", "Maximum number of watches of one connection."),
     row(Honoured, "portolan.quotaBytes", "2147483648", "Maximum size of the tree."),
     row(Honoured, "enforceQuota", "false", "Refuses writes beyond the hard quota of a node."),
     row(Honoured, "znode.container.checkIntervalMs", "60000", "How long a container outlives its last child."),
     row(Honoured, "4lw.commands.whitelist", "srvr", "The allowed four-letter words, or `*`."),
+    row(Honoured, "admin.enableServer", "", "Opens the AdminServer. Without this key, `admin.serverPort` does so."),
+    row(Honoured, "admin.serverPort admin.serverAddress", "", "Its port, by default 8080 on all addresses."),
+    row(Honoured, "admin.commandURL", "/commands", "The path of its commands."),
+    row(Honoured, "admin.forceHttps admin.needClientAuth", "false", "It has no TLS, so with `true` it stays closed, with a warning."),
+    row(Honoured, "metricsProvider.className", "", "ZooKeeper's `PrometheusMetricsProvider` opens a port with `/metrics`. Classes of others are refused."),
+    row(Honoured, "metricsProvider.httpPort metricsProvider.httpHost", "", "That port, by default 7000 on all addresses."),
     row(Honoured, "snapCount", "16384", "The entries of the log between two snapshots, which are at least 30 s apart."),
     row(Honoured, "forceSync", "yes", "With `no`, a loss of power can lose acknowledged writes or damage the log."),
     row(Honoured, "root.logger", "INFO", "The level of the log, which goes to standard error."),
@@ -74,7 +85,7 @@ const ROWS: &[Row] = &[
     row(Honoured, "ssl.protocol ssl.enabledProtocols", "", "`TLSv1.2` or `TLSv1.3`, by default both."),
     row(Honoured, "ssl.ciphersuites", "", "The allowed suites of TLS 1.2. Only those with ECDHE and GCM or ChaCha20 are offered."),
 
-    row(Refused, "group.* weight.* oraclePath", "", "A quorum is always a majority of the participants."),
+    row(Refused, "oraclePath", "", "A quorum is always a majority of the participants."),
     row(Refused, "quorum.auth.enableSasl quorum.auth.learnerRequireSasl quorum.auth.serverRequireSasl", "false", "Servers authenticate each other with `sslQuorum`."),
     row(Refused, "portUnification", "false", "Switch `sslQuorum` on all servers at once. Sessions outlast that restart."),
     row(Refused, "ssl.crl ssl.ocsp", "false", "The server does not ask whether a certificate is revoked."),
@@ -86,13 +97,13 @@ const ROWS: &[Row] = &[
     row(Refused, "SASLAuthenticationProvider.superPassword letAnySaslUserDoX", "", "Use the JAAS file and `superUser`."),
     row(Refused, "ensembleAuthName", "", "The scheme `ensemble` is missing."),
     row(Refused, "audit.enable", "false", "There is no audit log."),
-    row(Refused, "metricsProvider.className", "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider", "Use an exporter that reads `mntr`."),
+    row(Refused, "metricsProvider.httpsPort", "", "The port for metrics has no TLS."),
     row(Refused, "leaderServes", "yes", "The leader always serves clients."),
     row(Refused, "emulate353TTLNodes", "false", "Nodes with a time to live are those of ZooKeeper 3.8."),
     row(Refused, "znode.container.maxNeverUsedIntervalMs", "0", "A container that never had a child stays."),
 
-    row(Warned, "admin.enableServer", "false", "There is no AdminServer. Use the four-letter words."),
-    row(Warned, "reconfigEnabled", "false", "The request `reconfig` is refused. Change the `server.N` lines, and restart one server after another."),
+    row(Warned, "group.*", "", "A quorum is always a majority of all participants. Check that the loss of a site leaves one."),
+    row(Warned, "admin.portUnification", "false", "The AdminServer has no TLS."),
     row(Warned, "readonlymode.enabled", "false", "A server without a quorum serves no reads."),
     row(Warned, "extendedTypesEnabled", "true", "Nodes with a time to live are always allowed."),
     row(Warned, "requireClientAuthScheme", "", "ZooKeeper does not read it either. Use `sessionRequireClientSASLAuth`."),
@@ -162,6 +173,21 @@ pub(super) fn find(key: &str) -> Option<&'static Row> {
     })
 }
 
+/// The key that a name such as `SSL_KEYSTORE_LOCATION` stands for.
+pub(super) fn key_like(name: &str) -> Option<String> {
+    let letters = |text: &str| text.replace(['.', '_'], "").to_ascii_lowercase();
+    let keys = ROWS.iter().flat_map(|row| row.keys.split(' '));
+    let mut with_twins =
+        keys.flat_map(|key| [key.to_owned(), key.replacen("ssl.", "ssl.quorum.", 1)]);
+    let wanted = letters(name);
+    with_twins.clone().find(|key| letters(key) == wanted).or_else(|| {
+        with_twins.find_map(|key| {
+            let start = key.strip_suffix('*').filter(|start| *start != "server.")?;
+            Some([start, wanted.strip_prefix(&letters(start))?].concat())
+        })
+    })
+}
+
 fn rows(treatment: Treatment) -> impl Iterator<Item = &'static Row> {
     ROWS.iter().filter(move |row| row.treatment == treatment)
 }
@@ -169,7 +195,7 @@ fn rows(treatment: Treatment) -> impl Iterator<Item = &'static Row> {
 /// The text of `--help`.
 pub(super) fn help() -> String {
     let mut lines = vec![format!(
-        "{USAGE}\n\nRuns a server in place of ZooKeeper. Flags also come from SERVER_JVMFLAGS and JVMFLAGS."
+        "{USAGE}\n\nRuns a server in place of ZooKeeper. Flags also come from JVMFLAGS, KAFKA_OPTS and similar variables."
     )];
     for (treatment, title) in SECTIONS {
         lines.push(format!("\n{title}:"));

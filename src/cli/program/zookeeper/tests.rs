@@ -46,7 +46,7 @@ fn common_files_are_accepted() {
             server.1=localhost:2888:3888;2181",
             "",
             1,
-            1,
+            0,
         ),
         (
             "kazoo",
@@ -54,7 +54,21 @@ fn common_files_are_accepted() {
             server.2=a:3:4:observer authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
             kazoo,
             2,
+            1,
+        ),
+        (
+            "Pinot",
+            "clientPort=2181 maxSessionTimeout=40000 minSessionTimeout=4000",
+            "-Djute.maxbuffer=4000000",
+            1,
+            0,
+        ),
+        (
+            "groups",
+            "clientPort=2181 server.1=a:1:2 server.2=b:1:2 group.1=1:2 weight.1=1 weight.2=0",
+            "",
             2,
+            1,
         ),
         ("two files and a typo", "dynamicConfigFile=DIR/dynamic ticktime=5", "", 2, 1),
     ] {
@@ -85,7 +99,7 @@ fn a_wrong_key_is_named() {
         ("tickTime=2000 # ms", "zoo.cfg:3: tickTime: expected a whole number"),
         ("dataDir=DIR # data", "dataDir: there is no such folder"),
         ("dataDir=C:\\users", "zoo.cfg:3: malformed"),
-        ("weight.1=2", "weight.1 is not supported"),
+        ("metricsProvider.className=com.example.Own", "className: expected"),
         ("ssl.quorum.crl=true", "ssl.quorum.crl is not supported"),
         ("quorum.auth.enableSasl=true", "enableSasl is not supported"),
         ("authProvider.1=com.example.Own", "authProvider.1: expected"),
@@ -95,7 +109,7 @@ fn a_wrong_key_is_named() {
         ("secureClientPort=2281", "ssl.keyStore.location is not set"),
         ("secureClientPort=2281\nssl.ciphersuites=TLS_RSA_WITH_AES_128_CBC_SHA", "none of these"),
         ("enforce.auth.enabled=true", "enforce.auth.schemes is not set"),
-        ("jute.maxbuffer=50000000", "at most"),
+        ("jute.maxbuffer=70000000", "at most"),
         ("server.2=a:1:2", "no line server.1"),
         ("server.1=a:1:2\nserver.2=a:1:3", "the same host and port"),
         ("server.1=a:1:2;2182", "says 0.0.0.0:2182"),
@@ -107,4 +121,51 @@ fn a_wrong_key_is_named() {
             .to_string();
         assert!(error.contains(expected), "{keys}: {error}");
     }
+}
+
+/// Reads variables, which `|` separates, without a file.
+fn read_variables(variables: &str) -> Result<Options, ConfigError> {
+    let pairs = variables.split('|').filter_map(|pair| pair.split_once('='));
+    let values =
+        Values::read(&[], &pairs.map(|(name, text)| (name.to_owned(), text.to_owned())).collect())?;
+    assert_eq!(values.warnings(), [""; 0]);
+    options::read(&values)
+}
+
+#[test]
+fn the_variables_of_images_take_the_place_of_the_file() {
+    for (variables, expected) in [
+        (
+            "ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2182|ZOO_4LW_COMMANDS_WHITELIST=*|\
+             ZOO_AUTOPURGE_PURGEINTERVAL=0|ZOO_ADMINSERVER_ENABLED=false|ZOO_CFG_EXTRA=tickTime=500",
+            "2 of [1, 2] in /data at 2182 and [], 500ms, []",
+        ),
+        (
+            "ZOO_SERVER_ID=7|ZOO_SERVERS=a:1:2::3 [fd00::1]:1:2::7|ZOO_ENABLE_PROMETHEUS_METRICS=yes|\
+             ZOO_RECONFIG_ENABLED=no|ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a,b|ZOO_SERVER_PASSWORDS=c,d|\
+             KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true",
+            "7 of [3, 7] in /bitnami/zookeeper/data at 2181 and [8080, 7000], 2s, [\"sasl\"]",
+        ),
+        (
+            "ZOOKEEPER_SERVER_ID=1|ZOOKEEPER_SERVERS=a:1:2;b:1:2|ZOOKEEPER_CLIENT_PORT=22181|ZOOKEEPER_TICK_TIME=1000|\
+             ZOOKEEPER_PORT=tcp://192.0.2.1:2181|ZOOKEEPER_AUTH_PROVIDER_SASL=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            "1 of [1, 2] in /var/lib/zookeeper/data at 22181 and [8080], 1s, []",
+        ),
+    ] {
+        let Options { id, lines, data_dir, client_ports, web_ports, api, .. } =
+            read_variables(variables).unwrap();
+        let web: Vec<u16> = web_ports.iter().map(|port| port.endpoint.port).collect();
+        let place =
+            format!("{} at {} and {web:?}", data_dir.display(), client_ports[0].endpoint.port);
+        let found = format!(
+            "{id} of {:?} in {place}, {:?}, {:?}",
+            lines.keys(),
+            api.tick,
+            api.auth.required_schemes
+        );
+        assert_eq!(found, expected);
+    }
+    let refused = read_variables("ZOO_SERVER_ID=1|ZOO_ENABLE_QUORUM_AUTH=yes");
+    assert!(matches!(refused, Err(ConfigError::Refused(..))));
+    assert!(matches!(read_variables("HOME=/"), Err(ConfigError::Usage)));
 }

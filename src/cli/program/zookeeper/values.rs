@@ -5,11 +5,25 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use super::error::ConfigError;
+use super::images::{self, Extras};
 use super::properties::{self, Property};
 use super::table::{self, Treatment};
 
-/// The variables with flags for the JVM, in the order of `zkServer.sh`.
-const VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+/// The variables with flags for the JVM: its own, and those of the scripts of ZooKeeper, Debian and Kafka.
+const VARIABLES: [&str; 12] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "JAVA_OPTS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+    "_JAVA_OPTIONS",
+];
 /// The beginnings of the properties that ZooKeeper reads without `zookeeper.` before them.
 const UNPREFIXED: [&str; 4] =
     ["jute.", "znode.", "readonlymode.", "java.security.auth.login.config"];
@@ -36,7 +50,10 @@ struct Value {
 
 /// The keys that are set, by their names in `zoo.cfg`.
 #[derive(Default)]
-pub(super) struct Values(BTreeMap<String, Value>);
+pub(super) struct Values {
+    keys: BTreeMap<String, Value>,
+    pub(super) extras: Extras,
+}
 
 impl Values {
     /// Reads all sources, and fails if one has a refused key.
@@ -46,16 +63,14 @@ impl Values {
     ) -> Result<Self, ConfigError> {
         let mut values = Self::default();
         for (name, flags) in VARIABLES.iter().filter_map(|name| variables.get_key_value(*name)) {
-            // Files of variables for Docker keep their quotes.
-            let flags =
-                flags.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(flags);
-            flags
+            images::unquoted(flags)
                 .split_whitespace()
-                .filter_map(|flag| flag.strip_prefix("-D"))
+                .filter_map(|flag| images::unquoted(flag).strip_prefix("-D"))
                 .for_each(|property| values.define(property, name));
         }
         let operands = values.read_flags(words)?;
         match operands[..] {
+            [] => images::read(variables, &mut values)?,
             [file] => values.read_files(file.as_ref())?,
             [port, _, ..] if operands.len() <= POSITIONAL.len() && port.parse::<u16>().is_ok() => {
                 POSITIONAL
@@ -65,7 +80,7 @@ impl Values {
             }
             _ => return Err(ConfigError::Usage),
         }
-        for (key, value) in &values.0 {
+        for (key, value) in &values.keys {
             if let Some(row) = table::find(key)
                 .filter(|row| row.treatment == Treatment::Refused && !row.allows(&value.text))
             {
@@ -121,12 +136,21 @@ impl Values {
         Ok(())
     }
 
-    fn set(&mut self, key: &str, text: &str, origin: &str) {
-        self.0.insert(key.to_owned(), Value { text: text.to_owned(), origin: origin.to_owned() });
+    pub(super) fn set(&mut self, key: &str, text: &str, origin: &str) {
+        self.keys
+            .insert(key.to_owned(), Value { text: text.to_owned(), origin: origin.to_owned() });
+    }
+
+    pub(super) fn set_default(&mut self, key: &str, text: &str, origin: &str) {
+        if !self.keys.contains_key(key) {
+            self.set(key, text, origin);
+        }
     }
 
     /// Names the keys that are unknown, and those that don't do what the operator may expect.
     pub(super) fn warnings(&self) -> Vec<String> {
+        let unknown =
+            self.extras.unknown.iter().map(|name| format!("the variable {name} has no effect"));
         let warning = |(key, value): (&String, &Value)| match table::find(key) {
             // This may be a part of a password.
             None if value.text.is_empty() => {
@@ -140,12 +164,12 @@ impl Values {
             }
             Some(_) => None,
         };
-        self.0.iter().filter_map(warning).collect()
+        self.keys.iter().filter_map(warning).chain(unknown).collect()
     }
 
     /// The keys that are set and belong to this row of the table.
     pub(super) fn keys_of(&self, row: &'static str) -> impl Iterator<Item = &str> {
-        self.0
+        self.keys
             .keys()
             .map(String::as_str)
             .filter(move |key| table::find(key).is_some_and(|found| found.keys == row))
@@ -155,7 +179,8 @@ impl Values {
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         let row = table::find(key).filter(|row| row.treatment == Treatment::Honoured);
         let default = row.expect("the table has each key that is read").default;
-        Some(self.0.get(key).map_or(default, |value| &value.text)).filter(|text| !text.is_empty())
+        Some(self.keys.get(key).map_or(default, |value| &value.text))
+            .filter(|text| !text.is_empty())
     }
 
     pub(super) fn path(&self, key: &str) -> Option<PathBuf> {
@@ -229,7 +254,7 @@ impl Values {
     }
 
     fn locate(&self, key: &str) -> String {
-        self.0.get(key).map_or_else(
+        self.keys.get(key).map_or_else(
             || key.to_owned(),
             |value| format!("{}: {}", value.origin, key.escape_debug()),
         )

@@ -1,4 +1,6 @@
-//! The flags and the output of `zookeeper import`.
+//! The flags and the output of `zookeeper import` and `zookeeper snapshot`.
+
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use base::space::Machine as _;
@@ -9,6 +11,7 @@ use reqwest::Method;
 use snapshot::encode_rows;
 
 use super::copy::{Copied, copy_tree};
+use super::kinds::{Kinds, find_kinds};
 use super::source::Source;
 
 const ROUTE: &str = "internal/zookeeper/tree";
@@ -16,18 +19,31 @@ const ROUTE: &str = "internal/zookeeper/tree";
 /// How many of the ephemeral nodes are named.
 const LISTED_MAX: usize = 10;
 
-/// Runs a server in place of ZooKeeper, or imports the tree of a running ZooKeeper.
+/// Runs a server in place of ZooKeeper, or imports or saves a tree.
 ///
 /// "portolan zookeeper zoo.cfg" runs the server. It reads that file and myid, and uses only the ports that they name.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ZooKeeper {
-    Import(Import),
+    Import(Box<Import>),
+    /// Writes a backup of the tree from the data folder of a stopped server.
+    ///
+    /// The folder stays as it is. The file has every write that this server has received, and another server
+    /// may have later ones. The command needs room for a copy of the folder beside the file.
+    Snapshot {
+        /// The folder "portolan-log" in dataLogDir, if the server has that option.
+        #[arg(long, value_name = "path")]
+        log: Option<PathBuf>,
+        #[arg(value_name = "DATA_DIR")]
+        data_dir: PathBuf,
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
 }
 
 /// Copies the tree of a running ZooKeeper, with its ACLs, versions, quotas and the counters of sequential nodes.
 ///
 /// The cluster gets all of it or nothing. Stop the clients that write first: the import fails if the tree changes
-/// meanwhile. Sessions and ephemeral nodes are not copied, and container and TTL nodes become persistent.
+/// meanwhile. Sessions and ephemeral nodes are not copied.
 ///
 /// This command needs the admin socket of a server: run it there with sudo, or with a context. For a server
 /// that reads zoo.cfg, use -http-addr=unix://DATADIR/portolan/admin.sock.
@@ -35,6 +51,10 @@ pub(crate) enum ZooKeeper {
 pub(crate) struct Import {
     #[command(flatten)]
     source: Source,
+    /// A folder with ZooKeeper's snapshots or logs, which show the container and TTL nodes. May be repeated. The
+    /// default is the folders that ZooKeeper names, if they are on this host.
+    #[arg(long, value_name = "path")]
+    source_dir: Vec<PathBuf>,
     /// Replace the nodes that the cluster has, and end the sessions of its clients.
     #[arg(long)]
     overwrite: bool,
@@ -46,7 +66,21 @@ pub(crate) struct Import {
 
 impl ZooKeeper {
     pub(crate) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let Self::Import(Import { source, overwrite, target, args }) = self;
+        match self {
+            Self::Import(import) => import.run(console).await,
+            Self::Snapshot { log, data_dir, file } => {
+                let nodes =
+                    members::save_zookeeper_snapshot(&data_dir, log.as_deref(), &file).await?;
+                console.print(format_args!("Saved {nodes} nodes at {}", file.display()))?;
+                Ok(DONE)
+            }
+        }
+    }
+}
+
+impl Import {
+    async fn run(self, console: &mut Console<'_>) -> Result<u8> {
+        let Self { source, source_dir, overwrite, target, args } = self;
         let [addresses] = args.as_slice() else {
             return console.wrong_number_of_arguments(1, args.len());
         };
@@ -55,7 +89,20 @@ impl ZooKeeper {
         let mut client = source.connect(addresses).await?;
         let copied = copy_tree(&mut client).await;
         Source::close(client).await;
-        let Copied { tree, node_count, ephemerals } = copied.context("Nothing was imported")?;
+        let Copied { mut builder, nodes, zxid, ephemerals } =
+            copied.context("Nothing was imported")?;
+        let is_named = !source_dir.is_empty();
+        let folders = if is_named { source_dir } else { source.folders(addresses).await };
+        let kinds = find_kinds(&folders, &nodes, &mut builder);
+        ensure!(
+            !is_named || kinds.unknown == 0,
+            "Nothing was imported: {} nodes are in no readable file of -source-dir. Name the present dataDir and \
+             dataLogDir of ZooKeeper. Snapshots with snappy can't be read",
+            kinds.unknown
+        );
+        let node_count = nodes.len();
+        drop(nodes);
+        let tree = builder.finish(zxid);
         let body = encode_rows(tree.rows());
         let has_hard_quotas = tree.has_hard_quotas();
         drop(tree);
@@ -73,7 +120,7 @@ impl ZooKeeper {
                  option zookeeper.enforce_quotas.",
             )?;
         }
-        print_losses(&ephemerals, console)?;
+        print_losses(&kinds, &ephemerals, console)?;
         Ok(DONE)
     }
 }
@@ -91,8 +138,19 @@ async fn check_target(api: &Api) -> Result<()> {
     if answer.status == 400 { Ok(()) } else { answer.expect_done().context("Nothing was imported") }
 }
 
-fn print_losses(ephemerals: &[String], console: &mut Console<'_>) -> Result<()> {
-    console.print("Container and TTL nodes have become persistent, because ZooKeeper doesn't show clients which they are.")?;
+fn print_losses(kinds: &Kinds, ephemerals: &[String], console: &mut Console<'_>) -> Result<()> {
+    let Kinds { timed, unknown } = *kinds;
+    if timed > 0 {
+        console.print(format_args!(
+            "{timed} of them are container or TTL nodes. Their time begins again now."
+        ))?;
+    }
+    if unknown > 0 {
+        console.print(format_args!(
+            "Any container and TTL nodes among {unknown} of them have become persistent, because only ZooKeeper's files \
+             show which they are. To keep them, import again with -overwrite and -source-dir."
+        ))?;
+    }
     console.print("/zookeeper/config lists the new servers, not the old ones.")?;
     if ephemerals.is_empty() {
         return Ok(());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use snapshot::SPACE_BYTES_MAX;
 use tokio::time::timeout;
 use zookeeper_proto::{Acl, ClientError, ErrorCode, Id, Incoming, Request, Response, Stat, path};
-use zookeeper_tree::{Builder, Tree};
+use zookeeper_tree::Builder;
 
 use super::source::Connection;
 
@@ -46,8 +46,9 @@ pub(super) enum CopyError {
 
 /// A complete copy.
 pub(super) struct Copied {
-    pub(super) tree: Tree,
-    pub(super) node_count: usize,
+    pub(super) builder: Builder,
+    pub(super) nodes: Vec<(String, Stat)>,
+    pub(super) zxid: i64,
     /// The paths of the nodes that were left out.
     pub(super) ephemerals: Vec<String>,
 }
@@ -88,8 +89,9 @@ pub(super) async fn copy_tree(client: &mut Connection) -> Result<Copied, CopyErr
     verify(client, &progress.copied).await?;
     progress.ephemerals.sort();
     Ok(Copied {
-        tree: progress.builder.finish(client.last_zxid()),
-        node_count: progress.copied.len(),
+        builder: progress.builder,
+        nodes: progress.copied,
+        zxid: client.last_zxid(),
         ephemerals: progress.ephemerals,
     })
 }

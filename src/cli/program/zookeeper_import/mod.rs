@@ -2,6 +2,7 @@
 
 mod command;
 mod copy;
+mod kinds;
 mod source;
 
 pub(super) use command::ZooKeeper;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use cli_base::input::read_input;
 use tls::{Expect, Peer, Settings};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -15,6 +15,9 @@ use zookeeper_proto::{Client, ClientError, ConnectRequest, Request};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const SESSION_TIMEOUT_MS: i32 = 40_000;
+/// How long the answer to `conf` may take, and how many of its bytes are read.
+const WORD_TIMEOUT: Duration = Duration::from_secs(10);
+const WORD_BYTES_MAX: u64 = 64 * 1024;
 
 /// A connection with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -29,7 +32,7 @@ pub(super) struct Source {
     /// Credentials for ZooKeeper as USER:PASSWORD, or @FILE with one such pair in each line. May be repeated.
     #[arg(long, value_name = "credentials")]
     digest: Vec<String>,
-    /// Connect to ZooKeeper with TLS. The other flags that start with -source imply it.
+    /// Connect to ZooKeeper with TLS. The flags for certificates imply it.
     #[arg(long = "source-tls")]
     uses_tls: bool,
     /// Certificate of ZooKeeper's authority, in PEM.
@@ -68,6 +71,27 @@ impl Source {
             }
         }
         bail!("Error connecting to ZooKeeper at {}", failures.join("; "))
+    }
+
+    /// The folders that the servers name in their answers to `conf`, if that word is allowed.
+    pub(super) async fn folders(&self, addresses: &str) -> Vec<PathBuf> {
+        let mut answers = String::new();
+        for address in addresses.split(',').map(str::trim) {
+            let ask = async {
+                let mut stream =
+                    dial(address, self.connector()?.as_ref(), self.certified_name.as_deref())
+                        .await?;
+                stream.write_all(b"conf").await?;
+                stream.flush().await?;
+                anyhow::Ok(stream.take(WORD_BYTES_MAX).read_to_string(&mut answers).await?)
+            };
+            drop(timeout(WORD_TIMEOUT, Box::pin(ask)).await);
+        }
+        let settings = answers.lines().filter_map(|line| line.split_once('='));
+        settings
+            .filter(|(key, _)| matches!(*key, "dataDir" | "dataLogDir"))
+            .map(|(_, path)| path.into())
+            .collect()
     }
 
     /// Ends the session. If that fails, it expires by itself.
@@ -124,12 +148,11 @@ fn cause(error: &anyhow::Error) -> String {
     explained.unwrap_or_else(|| format!("{error:#}"))
 }
 
-async fn open(
+async fn dial(
     address: &str,
     connector: Option<&TlsConnector>,
     certified_name: Option<&str>,
-    logins: &[String],
-) -> Result<Connection> {
+) -> Result<Box<dyn Stream>> {
     let (host, _) = address.rsplit_once(':').context("the address needs a port, such as 2181")?;
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
@@ -145,6 +168,16 @@ async fn open(
     } else {
         Box::new(socket)
     };
+    Ok(stream)
+}
+
+async fn open(
+    address: &str,
+    connector: Option<&TlsConnector>,
+    certified_name: Option<&str>,
+    logins: &[String],
+) -> Result<Connection> {
+    let stream = dial(address, connector, certified_name).await?;
     let opened = Client::handshake(stream, &ConnectRequest::new(SESSION_TIMEOUT_MS)).await;
     let mut client = opened.context(
         "no session (it must be the client port of an ensemble with a leader, and may need TLS)",

@@ -111,6 +111,11 @@ pub trait Cluster: Send + Sync {
     /// Whether this member is a learner, which answers only `Status` and serializable ranges.
     fn is_learner(&self) -> bool;
 
+    /// Whether this member has caught up since its start, and has its vote unless it is a learner.
+    fn has_joined(&self) -> bool {
+        true
+    }
+
     /// The leader and the indexes.
     fn raft(&self) -> RaftState;
 

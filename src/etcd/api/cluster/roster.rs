@@ -26,6 +26,8 @@ pub struct Roster {
     pub serial: u64,
     /// The members by id.
     pub members: BTreeMap<u64, RosterEntry>,
+    /// The incarnations that `--force-new-cluster` has replaced with this one.
+    pub replaced: Vec<u64>,
 }
 
 /// Tells clusters apart. The id alone can't, because the same flags always give the same id.

@@ -1,6 +1,8 @@
 //! `Maintenance.Snapshot`: sends the keyspace as etcd's database, without holding the file anywhere.
 
+use std::fs::File;
 use std::future::ready;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -63,6 +65,23 @@ pub(crate) async fn snapshot(
     let failure = stream::once(is_done)
         .filter_map(|done| ready(done.err().map(|_| Err(Error::Timeout.into()))));
     Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).chain(failure).boxed())
+}
+
+/// Writes the same file from a keyspace that no server has.
+///
+/// # Errors
+///
+/// If the file can't be written.
+pub fn write_snapshot(keyspace: &Keyspace, file: &mut File) -> io::Result<()> {
+    let content = Content::of(keyspace);
+    let mut trial = content.writer(PAGE_BYTES);
+    trial.by_ref().for_each(drop);
+    let mut digest = Context::new(&SHA256);
+    for part in std::iter::once(trial.head()).chain(content.writer(PAGE_BYTES)) {
+        digest.update(&part);
+        file.write_all(&part)?;
+    }
+    file.write_all(digest.finish().as_ref())
 }
 
 /// Yields the file, and then its checksum.

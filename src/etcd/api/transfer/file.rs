@@ -23,6 +23,14 @@ pub fn read_database(path: &Path) -> Result<Database, ImportError> {
     SnapshotFile::open(path, false)?.0.convert()
 }
 
+/// Whether this is a database without any entry, such as etcd leaves if its first start fails. This blocks.
+pub fn is_blank_database(path: &Path) -> bool {
+    SnapshotFile::open(path, false).is_ok_and(|SnapshotFile(mut records)| {
+        records.missing.clear();
+        matches!(records.next_record(), Ok(None))
+    })
+}
+
 /// A file with etcd's database.
 pub struct SnapshotFile(pub(super) Records<File>);
 

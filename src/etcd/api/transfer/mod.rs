@@ -25,7 +25,8 @@ pub use bolt::BoltError;
 pub use convert::Database;
 pub use error::ImportError;
 pub(crate) use export::snapshot;
-pub use file::{SnapshotFile, read_database};
+pub use export::write_snapshot;
+pub use file::{SnapshotFile, is_blank_database, read_database};
 #[cfg(feature = "fuzz")]
 pub use fuzz::TARGETS as FUZZ_TARGETS;
 pub use import::Restore;

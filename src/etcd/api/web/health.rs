@@ -50,6 +50,9 @@ impl Check {
             }
             // Reading the alarms has shown that the local state can be read.
             Self::DataCorruption | Self::SerializableRead | Self::NonLearner => Ok(()),
+            Self::LinearizableRead if !etcd.cluster.has_joined() => {
+                Err(Status::unavailable("this member has not caught up with its cluster"))
+            }
             Self::LinearizableRead => {
                 let passed =
                     tokio::time::timeout(etcd.settings.request_timeout(), etcd.v3.barrier());

@@ -18,6 +18,7 @@ use super::writes::SentWrite;
 use crate::cluster::Ticket;
 use crate::ending::Ending;
 use crate::limits::{COMMAND_BYTES, CONGESTED_BYTES_MAX};
+use crate::{Reconfig, Reconfiguring};
 
 const NO_ROOM: &str = "the write would exceed the size of the tree, its number of nodes, or the number of ephemeral \
     nodes of a session";
@@ -35,6 +36,8 @@ pub(super) struct Pipeline<'a, 's> {
     /// The zxid of the last write, until this server's tree is known to have it.
     unapplied: Option<i64>,
     last_ticket: Ticket,
+    /// The change of the servers that is under way. The box keeps all other connections small.
+    reconfig: Option<Box<(Header, Reconfiguring)>>,
     /// Whether the connection has ever set a watch.
     has_watched: bool,
     /// Why no more requests come. The connection ends when the earlier ones are answered.
@@ -52,6 +55,7 @@ impl<'a, 's> Pipeline<'a, 's> {
             written: None,
             unapplied: None,
             last_ticket: Ticket::default(),
+            reconfig: None,
             has_watched: false,
             end_of_input: None,
         }
@@ -67,7 +71,7 @@ impl<'a, 's> Pipeline<'a, 's> {
         self.client.session.mailbox.check()?;
         let has_received = self.receive(context);
         let was_full = self.is_full();
-        while !self.client.wire.is_congested() && self.step()? {}
+        while !self.client.wire.is_congested() && self.step(context)? {}
         // During a batch, events wait for their places between its replies.
         if self.sent.is_empty() && !self.client.wire.is_congested() {
             self.client.send_events(i64::MAX)?;
@@ -84,7 +88,10 @@ impl<'a, 's> Pipeline<'a, 's> {
             context.waker().wake_by_ref();
         }
         self.share.set(self.buffered_bytes());
-        let is_idle = flushed.is_ready() && self.sent.is_empty() && self.backlog.first().is_none();
+        let is_idle = flushed.is_ready()
+            && self.sent.is_empty()
+            && self.reconfig.is_none()
+            && self.backlog.first().is_none();
         self.end_of_input.take_if(|_| is_idle).map_or(Ok(()), Err)
     }
 
@@ -109,7 +116,9 @@ impl<'a, 's> Pipeline<'a, 's> {
     fn is_full(&self) -> bool {
         if self.client.wire.is_congested() {
             // The output counts too, because each ping adds its reply at once.
-            self.backlog.memory() + self.client.wire.output.len() >= CONGESTED_BYTES_MAX
+            let limit =
+                CONGESTED_BYTES_MAX.max(3 * self.client.session.shared.options.frame_bytes_max);
+            self.backlog.memory() + self.client.wire.output.len() >= limit
         } else {
             self.backlog.is_full()
         }
@@ -136,15 +145,21 @@ impl<'a, 's> Pipeline<'a, 's> {
             return Ok(());
         }
         let (shared, arrived, mut ticket) = (self.client.session.shared, time::now(), None);
+        let is_local = shared.ensemble.reads_locally();
         loop {
             let request =
                 || shared.barriers.request(&self.client.session.mailbox, self.last_ticket);
-            let barrier = || *ticket.get_or_insert_with(request);
+            let barrier =
+                || if is_local { Ticket::default() } else { *ticket.get_or_insert_with(request) };
             let limit = shared.options.frame_bytes_max;
-            let Some(entry) = Entry::parse(&mut self.client.wire.input, limit, arrived, barrier)?
+            let Some(mut entry) =
+                Entry::parse(&mut self.client.wire.input, limit, arrived, barrier)?
             else {
                 return Ok(());
             };
+            if let Work::Read(Request::Sync { .. }, needed) = &mut entry.work {
+                *needed = *ticket.get_or_insert_with(request);
+            }
             self.last_ticket = ticket.unwrap_or(self.last_ticket);
             self.client.peer.stats.received(&shared.statistics);
             match entry.header.opcode {
@@ -167,7 +182,12 @@ impl<'a, 's> Pipeline<'a, 's> {
     }
 
     /// Advances the oldest request, or returns false if it must wait.
-    fn step(&mut self) -> Result<bool, Ending> {
+    fn step(&mut self, context: &mut Context<'_>) -> Result<bool, Ending> {
+        if let Some((header, change)) = self.reconfig.as_deref_mut() {
+            let Poll::Ready(result) = change.as_mut().poll(context) else { return Ok(false) };
+            self.client.finish_reconfig(*header, result)?;
+            self.reconfig = None;
+        }
         if !self.sent.is_empty() {
             return self.finish_writes();
         }
@@ -178,6 +198,12 @@ impl<'a, 's> Pipeline<'a, 's> {
         }
         if matches!(self.backlog.first(), Some(Work::Local(Request::Ping)))
             && !self.may_answer_ping()
+        {
+            return Ok(false);
+        }
+        // The client may just have set the ACL that allows this.
+        if matches!(self.backlog.first(), Some(Work::Local(Request::Reconfig { .. })))
+            && !self.has_own_writes()
         {
             return Ok(false);
         }
@@ -193,6 +219,13 @@ impl<'a, 's> Pipeline<'a, 's> {
             Work::Read(request, _) => {
                 self.has_watched |= sets_watch(&request);
                 self.client.answer_read(header, &request)?;
+            }
+            Work::Local(Request::Reconfig { joining, leaving, members, config_id }) => {
+                let version = (config_id != -1).then_some(config_id.cast_unsigned());
+                match self.client.begin_reconfig(Reconfig { joining, leaving, members, version }) {
+                    Ok(change) => self.reconfig = Some(Box::new((header, change))),
+                    Err(code) => self.client.finish_reconfig(header, Err(code))?,
+                }
             }
             Work::Local(request) => self.client.answer_locally(header, &request)?,
         }

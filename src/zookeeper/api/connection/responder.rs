@@ -1,5 +1,7 @@
 //! Queues replies and events for a client, and answers the requests that need no other server.
 
+use std::sync::Arc;
+
 use zookeeper_proto::{ErrorCode, Event, Frame, Id, OpCode, Reply, Request, Response};
 use zookeeper_tree::may_read;
 
@@ -7,10 +9,10 @@ use super::backlog::Header;
 use super::handshake::{Attachment, Peer};
 use super::reads::Reader;
 use super::wire::Wire;
-use crate::Mode;
 use crate::auth::AuthError;
 use crate::ending::Ending;
 use crate::words::Answered;
+use crate::{Mode, Reconfig, Reconfiguring, config_node};
 
 pub(super) struct Responder<'a, 's> {
     pub(super) session: Attachment<'a>,
@@ -92,13 +94,6 @@ impl Responder<'_, '_> {
                     .map(|(scheme, user)| Id::new(scheme, user));
                 self.reply(header, zxid, Ok(Response::WhoAmI(ids.collect())));
             }
-            Request::Reconfig { .. } => {
-                shared.log.refused(self.peer.address, "reconfig is not supported");
-                let is_alone = shared.ensemble.mode() == Mode::Standalone;
-                let code =
-                    if is_alone { ErrorCode::Unimplemented } else { ErrorCode::ReconfigDisabled };
-                self.reply(header, zxid, Err(code));
-            }
             _ => self.reply(header, -1, Err(ErrorCode::Unimplemented)),
         }
         if let Request::Unknown(code) = request {
@@ -106,6 +101,41 @@ impl Responder<'_, '_> {
         } else {
             Ok(())
         }
+    }
+
+    /// The change of the servers, if this client may make it.
+    pub(super) fn begin_reconfig(&self, request: Reconfig) -> Result<Reconfiguring, ErrorCode> {
+        let shared = self.session.shared;
+        let Some(change) = Arc::clone(&shared.ensemble).reconfigure(request) else {
+            let why = "reconfig is not supported without an ensemble whose zoo.cfg has reconfigEnabled=true";
+            shared.log.refused(self.peer.address, why);
+            let is_alone = shared.ensemble.mode() == Mode::Standalone;
+            return Err(if is_alone {
+                ErrorCode::Unimplemented
+            } else {
+                ErrorCode::ReconfigDisabled
+            });
+        };
+        let is_allowed = shared.tree.read().may_write(config_node::PATH, self.peer.identity.ids());
+        if is_allowed { Ok(change) } else { Err(ErrorCode::NoAuth) }
+    }
+
+    pub(super) fn finish_reconfig(
+        &mut self,
+        header: Header,
+        result: Result<(), ErrorCode>,
+    ) -> Result<(), Ending> {
+        let shared = self.session.shared;
+        shared.config.update(shared.ensemble.config(), &*shared.tree, &shared.hub);
+        self.send_events(i64::MAX)?;
+        let mut stat = shared.tree.read().stat(config_node::PATH).unwrap_or_default();
+        let text = shared.config.overlay(config_node::PATH, &mut stat);
+        self.reply(
+            header,
+            self.session.last_zxid_seen,
+            result.map(|()| Response::Data(text, stat)),
+        );
+        Ok(())
     }
 
     /// Whether the client has proven enough to use the tree and to keep its session.

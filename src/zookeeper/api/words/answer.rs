@@ -9,7 +9,7 @@ use crate::{Mode, Server};
 
 /// These words show paths or sessions, or change something.
 const PRIVATE: [&str; 6] = ["cons", "crst", "dump", "srst", "wchc", "wchp"];
-const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// The options of the four-letter words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,13 +58,13 @@ pub(crate) async fn answer(server: &Server, word: [u8; 4]) -> String {
         "isro" => if is_serving { "rw" } else { "null" }.to_owned(),
         // Both answer with the trace mask that is in effect, and nothing is traced.
         "gtmk" | "stmk" => "0".to_owned(),
-        "envi" => in_turn(server, |_| reports::environment()).await,
+        "envi" => in_turn(server, |_| reports::environment().text).await,
         _ if !is_serving => NOT_SERVING.to_owned(),
         "srvr" => reports::summary(server, ""),
         "stat" => {
             in_turn(server, |server| reports::summary(server, &listings::clients(server))).await
         }
-        "mntr" => in_turn(server, reports::monitor).await,
+        "mntr" => in_turn(server, |server| reports::monitor(server).text).await,
         "conf" => in_turn(server, reports::configuration).await,
         "dirs" => in_turn(server, reports::folders).await,
         "cons" => in_turn(server, listings::connections).await,
@@ -88,7 +88,10 @@ pub(crate) async fn answer(server: &Server, word: [u8; 4]) -> String {
 }
 
 /// Makes an answer that reads files or may be long. Only one thread does that at a time.
-async fn in_turn(server: &Server, make: fn(&Server) -> String) -> String {
+pub(super) async fn in_turn(
+    server: &Server,
+    make: impl FnOnce(&Server) -> String + Send + 'static,
+) -> String {
     let (turn, server) = (server.statistics().turn().await, server.clone());
     let work = move || {
         let _turn = turn;

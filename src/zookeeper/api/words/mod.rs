@@ -5,10 +5,12 @@
 
 mod answer;
 mod listings;
+mod pages;
 mod reports;
 mod statistics;
 
 pub use answer::WordOptions;
 pub(crate) use answer::{answer, is_word};
+pub use pages::{admin_command, prometheus_page};
 pub use statistics::ConnectionStats;
 pub(crate) use statistics::{Answered, Statistics};

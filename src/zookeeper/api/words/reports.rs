@@ -10,24 +10,27 @@ use base::telemetry::{open_files_threshold, resident_bytes};
 use crate::{Mode, Server};
 
 /// Clients choose features by the first number. Parsers expect a date, which is that of ZooKeeper 3.8.0.
-const VERSION: &str =
+pub(super) const VERSION: &str =
     concat!("3.8.0-portolan-", env!("CARGO_PKG_VERSION"), ", built on 2022-02-25 08:49 UTC");
 /// How deep the size of a folder is counted.
 const FOLDER_DEPTH_MAX: usize = 6;
 
 /// Lines with a key and a value.
-struct Report {
-    text: String,
+pub(super) struct Report {
+    pub(super) text: String,
+    pub(super) pairs: Vec<(String, String)>,
     separator: &'static str,
 }
 
 impl Report {
     fn new(separator: &'static str) -> Self {
-        Self { text: String::new(), separator }
+        Self { text: String::new(), pairs: Vec::new(), separator }
     }
 
     fn add(&mut self, key: &str, value: impl Display) {
-        self.text.extend([key, self.separator, &value.to_string(), "\n"]);
+        let value = value.to_string();
+        self.text.extend([key, self.separator, &value, "\n"]);
+        self.pairs.push((key.to_owned(), value));
     }
 }
 
@@ -60,7 +63,7 @@ pub(super) fn summary(server: &Server, clients: &str) -> String {
     report.text
 }
 
-pub(super) fn monitor(server: &Server) -> String {
+pub(super) fn monitor(server: &Server) -> Report {
     let (totals, load) = (server.statistics().totals(), server.load());
     let mut report = Report::new("\t");
     report.add("zk_version", VERSION);
@@ -87,7 +90,7 @@ pub(super) fn monitor(server: &Server) -> String {
     report.add("zk_approximate_data_size", tree.data_bytes());
     report.add("zk_global_sessions", tree.session_count());
     report.add("zk_local_sessions", 0);
-    report.text
+    report
 }
 
 fn add_ensemble(server: &Server, report: &mut Report) {
@@ -133,7 +136,7 @@ pub(super) fn configuration(server: &Server) -> String {
     report.text
 }
 
-pub(super) fn environment() -> String {
+pub(super) fn environment() -> Report {
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease");
     let mut report = Report::new("=");
     report.text.push_str("Environment:\n");
@@ -152,7 +155,7 @@ pub(super) fn environment() -> String {
     if let Some(bytes) = resident_bytes() {
         report.add("os.memory.total", format!("{}MB", bytes >> 20));
     }
-    report.text
+    report
 }
 
 pub(super) fn folders(server: &Server) -> String {
@@ -160,7 +163,7 @@ pub(super) fn folders(server: &Server) -> String {
     format!("datadir_size: {data}\nlogdir_size: {log}\n")
 }
 
-fn folder_sizes(server: &Server) -> (u64, u64) {
+pub(super) fn folder_sizes(server: &Server) -> (u64, u64) {
     let options = &server.options().words;
     let data = options.data_dir.as_ref().map_or(0, |folder| folder_size(folder, 0));
     (data, options.log_dir.as_ref().map_or(data, |folder| folder_size(folder, 0)))
