@@ -317,7 +317,9 @@ mod tests {
             persister.send(Batch { removals: vec![removal], rows, ..Batch::default() }).unwrap();
             persister.send(Batch { wiped: true, ..Batch::default() }).unwrap();
             let (queue, ticket) = persister.barrier();
-            done.send(queue.wait(ticket)).unwrap();
+            let result = queue.wait(ticket);
+            drop(persister); // RocksDB aborts if it is closed while the process exits
+            done.send(result).unwrap();
         });
         written.recv_timeout(std::time::Duration::from_secs(30)).expect("no deadlock").unwrap();
     }
