@@ -2,7 +2,7 @@
 //!
 //! Every caller but a removed one may read and write Consul's data, unless the crate `acl` demands a token. A
 //! host with an identity may also read the records of the networks, and write its own ([`KINDS`]), and it
-//! may reach its own records of the scheduler (`scheduled`). Nobody
+//! may reach its own records of the scheduler (`scheduled`) and the stores of the projects that it runs. Nobody
 //! may reach any other reserved key from outside a server. The matches have no wildcard, so that a new
 //! request, command or query does not compile until it is decided here.
 #![deny(clippy::wildcard_enum_match_arm)]
@@ -90,6 +90,9 @@ const KINDS: [(&str, Writers); 16] = [
     ("name/port/", Writers::Servers),
     ("name/", Writers::NamedAfter(2)),
 ];
+/// The beginning of the keys of each project's own store, and of the owner of its sessions. The project's name and a
+/// slash follow. Source: `fleet_types::project_store`.
+const PROJECT_STORES: &str = "\0store/";
 const HOSTS: &str = "host/";
 /// What the owner of a block begins with if it is a service.
 const SERVICE: &str = "service/";
@@ -154,7 +157,7 @@ impl Check<'_> {
         match command {
             Command::Kv(operation) => self.operation(operation),
             Command::Txn(operations) => self.transaction(operations),
-            Command::SessionCreate(spec) if spec.id.is_lease() => self.is_host(&spec.node),
+            Command::SessionCreate(spec) if spec.id.is_lease() => self.acts_for(&spec.node),
             Command::SessionDestroy(id) => self.session(*id),
             Command::Restore(records) | Command::RestorePart { records, .. } => {
                 restore(records, self.has_token)
@@ -253,6 +256,9 @@ impl Check<'_> {
         if self.caller == Caller::Trusted {
             return Ok(None);
         }
+        if key.starts_with(PROJECT_STORES) {
+            return self.project_store(key).map(|()| None);
+        }
         let kind = KINDS.iter().find_map(|(kind, it)| Some((*it, rest.strip_prefix(kind)?)));
         let kind = kind.ok_or(Denied::OfServers)?;
         self.name().map(|_| Some(kind))
@@ -334,7 +340,25 @@ impl Check<'_> {
         if !id.is_lease() || self.caller == Caller::Trusted {
             return Ok(());
         }
-        allow(self.name()? == self.facts.lease_owner(id).ok_or(Denied::UnknownLease)?)
+        self.name()?;
+        self.acts_for(&self.facts.lease_owner(id).ok_or(Denied::UnknownLease)?)
+    }
+
+    /// The owner of a lease is a host, or the store of a project.
+    fn acts_for(&self, owner: &str) -> Decision {
+        if owner.starts_with(PROJECT_STORES) {
+            self.project_store(owner)
+        } else {
+            self.is_host(owner)
+        }
+    }
+
+    /// A host reaches the store of a project for as long as it has orders for that project.
+    fn project_store(&self, key: &str) -> Decision {
+        let parts = key.strip_prefix(PROJECT_STORES).and_then(|rest| rest.split_once('/'));
+        let (project, _) = parts.ok_or(Denied::OfServers)?;
+        let orders = format!("{SCHEDULER_PREFIX}assign/{}/{project}", self.name()?);
+        allow(self.facts.entry(&orders).is_some())
     }
 
     fn is_host(&self, name: &str) -> Decision {

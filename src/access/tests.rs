@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::limits::HOSTS_WAITING_MAX;
-use base::model::AUTHORITY_KEY;
-use client::{Enrolment, Rejection, Role, Secret, Standing};
+use base::model::{AUTHORITY_KEY, Index, KvEntry, Query, ReadOptions, SessionId};
+use client::{Credential, Enrolment, Rejection, Request, Role, Secret, Standing};
 use uuid::Uuid;
 
 use super::keys::Statement;
@@ -183,4 +183,46 @@ fn the_record_overrules_an_older_certificate_and_not_a_newer_one() {
     assert_ne!(cluster.secret(), secret);
     let with_old_key = Presented::GossipKey { number: 0 };
     assert_eq!(cluster.registry.caller(&with_old_key, Stage::Secure), Caller::Outdated);
+}
+
+/// The host `a` runs the project `shop`, which owns every lease.
+struct ShopOnA;
+
+impl super::Facts for ShopOnA {
+    fn index(&self) -> Index {
+        Index(1)
+    }
+
+    fn entry(&self, key: &str) -> Option<Arc<KvEntry>> {
+        (key == "\0sched/assign/a/shop").then(|| Arc::new(entry(key, &0)))
+    }
+
+    fn entries(&self, _prefix: &str) -> Vec<Arc<KvEntry>> {
+        Vec::new()
+    }
+
+    fn lease_owner(&self, _id: SessionId) -> Option<String> {
+        Some("\0store/shop/".to_owned())
+    }
+}
+
+#[test]
+fn a_host_reaches_only_the_stores_of_its_projects() {
+    let mut cluster = Cluster::new();
+    let secret = cluster.secret();
+    let [own, other] = ["a", "b"].map(|name| cluster.admit(&request(name, Some(&secret), false)));
+    let list =
+        |prefix: &str| Request::Read(Query::KvTree(prefix.to_owned()), ReadOptions::default());
+    for (request, expected) in [
+        (list("\0store/shop/key/"), true),
+        (Request::Renew(SessionId::new_lease()), true),
+        (list("\0store/shop/key/").on_behalf_of(&Credential::Anonymous), false),
+        (list("\0store/blog/key/"), false),
+        (list("\0store/shop"), false),
+        (list("\0store/"), false),
+    ] {
+        let may = |caller| super::decide(caller, &request, &ShopOnA).is_ok();
+        assert_eq!(may(cluster.caller(&own)), expected, "{request:?}");
+        assert!(!may(cluster.caller(&other)) && !may(Caller::Guest), "{request:?}");
+    }
 }

@@ -12,9 +12,11 @@ use dns::LocalNames;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use gossip::Gossip;
+use host::StorePorts;
 use overlay::Overlay;
 
-use super::options;
+use super::endpoints::Servers;
+use super::{options, scheduling};
 
 /// The names of the containers in the cluster's networks.
 struct OverlayNames(Overlay);
@@ -33,19 +35,29 @@ impl ContainerNames for OverlayNames {
     }
 }
 
-/// What answers the DNS questions of containers.
+/// What answers the DNS questions of containers, and their requests to the store.
 pub(super) struct Answering {
     pub(super) services: LocalNames,
     pub(super) handover: Handover,
+    pub(super) stores: StorePorts,
     /// They end before the store does, so that no question gets an error instead of waiting for the
     /// next process.
     pub(super) tasks: Tasks,
 }
 
 impl Answering {
+    pub(super) fn new(servers: &Servers, handover: Handover) -> Self {
+        Self {
+            services: servers.dns.local_names(),
+            handover,
+            stores: scheduling::store_ports(Arc::clone(&servers.http), servers.backends.clone()),
+            tasks: servers.backends.tasks.clone(),
+        }
+    }
+
     /// Starts to answer. If that is not possible, the log says why.
     pub(super) fn start(self, overlay: Option<&Overlay>) -> Option<ContainerDns> {
-        let Self { services, handover, tasks } = self;
+        let Self { services, handover, tasks, .. } = self;
         let containers = overlay
             .map(|overlay| Arc::new(OverlayNames(overlay.clone())) as Arc<dyn ContainerNames>);
         let folder = options::network_namespaces();
@@ -55,15 +67,24 @@ impl Answering {
         };
         let dns = started.inspect_err(warn).ok()?;
         if let Some(overlay) = overlay {
-            let preparing = dns.clone();
-            overlay.before_start(move |sandbox| {
-                let dns = preparing.clone();
-                async move { dns.prepare(sandbox).await }.boxed()
-            });
             tasks.spawn(answer_cni_containers(overlay.clone(), dns.clone(), tasks.shutdown()));
         }
         Some(dns)
     }
+}
+
+/// Makes each container wait with its start until the agent listens inside it.
+pub(super) fn prepare_containers(overlay: &Overlay, dns: Option<ContainerDns>, stores: StorePorts) {
+    overlay.before_start(move |sandbox| {
+        let dns = dns.clone();
+        let stores = stores.clone();
+        Box::pin(async move {
+            stores.prepare(sandbox.clone()).await;
+            if let Some(dns) = dns {
+                dns.prepare(sandbox).await;
+            }
+        })
+    });
 }
 
 /// Returns a function that finds the gossip port of a member by its name.

@@ -15,7 +15,8 @@ use controller::{Admin, Leader};
 use fleet_types::Summary;
 use futures::future::BoxFuture;
 use host::ingress::EntryHost;
-use host::{Docker, DockerOptions, HostAgent};
+use host::{Docker, DockerOptions, HostAgent, StorePorts, StoreUser};
+use http_api::{Backends, ProjectPort};
 use overlay::{Directory, Overlay};
 use tokio::sync::watch;
 
@@ -63,11 +64,23 @@ fn alerter(local: &LocalNode, core: &Core, admin: Admin) -> Option<Alerter> {
     Some(Alerter { admin, members, hosts, folder: local.data_dir.clone() })
 }
 
+/// Lets the HTTP API answer inside the containers with `x-store`.
+pub(super) fn store_ports(options: Arc<http_api::Options>, backends: Backends) -> StorePorts {
+    let tasks = backends.tasks.clone();
+    let serve =
+        move |listener, StoreUser { container, project, token }| -> BoxFuture<'static, ()> {
+            let port = ProjectPort { listener, container, project, token };
+            Box::pin(port.serve(Arc::clone(&options), backends.clone()))
+        };
+    StorePorts::new(serve, &tasks)
+}
+
 /// Lets this host run the containers of projects. `tasks` must end before the store does.
 pub(super) fn start_host(
     local: &LocalNode,
     core: &Core,
     (overlay, tunnels): (Option<Overlay>, &Tunnels),
+    stores: StorePorts,
     tasks: &Tasks,
 ) {
     let (name, id) = (local.config.node_name.clone(), local.id.to_string());
@@ -86,6 +99,7 @@ pub(super) fn start_host(
         node_id: id.clone(),
         node_name: name.clone(),
         overlay: overlay.clone(),
+        store_ports: Some(stores),
         engine_runs: Some(docker::engine_runs),
         // `agent -dev` doesn't know the projects of its earlier runs, or of another agent on this Engine.
         image_delay: local.config.docker.remove_images_after.filter(|_| !local.config.dev),

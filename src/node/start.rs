@@ -198,13 +198,9 @@ impl Node {
         if let Some(admin) = admin {
             servers.serve_admin(admin, &api_tasks);
         }
+        let answering = names::Answering::new(&servers, ports.containers);
         serve_clients(local, &core, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
-        let answering = names::Answering {
-            services: dns.local_names(),
-            handover: ports.containers,
-            tasks: api_tasks.clone(),
-        };
         register_containers(local, &core, (networks, ports.networks), answering, &tunnels);
         finish_start(local, &core.tasks);
         Ok(Self {
@@ -238,8 +234,15 @@ fn register_containers(
     agent.allow_container_commands(local.config.docker_command_checks);
     if local.config.docker.register {
         let api_tasks = dns.tasks.clone();
+        let stores = dns.stores.clone();
         let networking = start_networking(local, core, networks, dns);
-        scheduling::start_host(local, core, (networking.overlay.clone(), tunnels), &api_tasks);
+        scheduling::start_host(
+            local,
+            core,
+            (networking.overlay.clone(), tunnels),
+            stores,
+            &api_tasks,
+        );
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());
         core.tasks.spawn(docker::follow_engine(agent, options, networking, shutdown));
     } else {
@@ -271,10 +274,12 @@ fn start_networking(
         tracing::warn!(error, "containers can't be connected to the networks of the cluster");
         None
     });
+    let stores = dns.stores.clone();
     // This comes first, so that no container starts without it.
     let dns = docker.dns.then(|| dns.start(overlay.as_ref())).flatten();
     super::backups::hold_containers(local, overlay.as_ref(), tasks);
     if let Some(overlay) = &overlay {
+        names::prepare_containers(overlay, dns.clone(), stores);
         overlay.start(tasks);
         overlay.encrypt_traffic(local.identity.for_traffic(), tasks);
         overlay.observe_hosts(names::gossip_ports(core.gossip.clone()), tasks);

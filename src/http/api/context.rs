@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use super::cache::Cache;
 use super::head::Access;
 use super::load::large::LargeQueries;
+use super::project_store::Gate;
 use super::response::Encodings;
 
 /// The settings of the HTTP API, and the facts about its node that it shows.
@@ -195,6 +196,8 @@ pub(super) struct ListenerState {
     pub callers: Arc<Semaphore>,
     /// The settings for requests that not every client may send.
     pub guards: Guards,
+    /// Admits the requests, if the listener is in a container with `x-store`.
+    pub container: Option<Gate>,
 }
 
 impl ListenerState {
@@ -210,6 +213,7 @@ impl ListenerState {
             large_queries: LargeQueries::default(),
             callers: Arc::new(Semaphore::new(1)),
             guards,
+            container: None,
         }
     }
 }

@@ -25,6 +25,7 @@ use super::error::Failure;
 use super::head::{self, Browsers, RequestLog, path};
 use super::load::offload;
 use super::params::Params;
+use super::project_store::Gate;
 use super::response::{Extras, plain_text, redirect, respond, response};
 use super::routes::{self, Found, Handler, HandlerFuture};
 use super::web;
@@ -71,6 +72,22 @@ pub async fn serve_tls(
     let context = Context::new(options, Guards { is_tls: true, ..guards }, backends);
     let answer = move |request, client, peer| answer(request, client, peer, context.clone());
     http_server::run_tls(listener, limits, metrics, answer, tasks).await;
+}
+
+/// Serves the listener in a container with `x-store`.
+pub(super) async fn serve_container(
+    listener: tokio::net::TcpListener,
+    gate: Gate,
+    limits: http_server::Limits,
+    options: Arc<Options>,
+    backends: Backends,
+) {
+    let metrics = backends.metrics.clone();
+    let tasks = backends.tasks.clone();
+    let shared = ListenerState { container: Some(gate), ..ListenerState::new(Guards::default()) };
+    let context = Context { options, backends: Arc::new(backends), shared: Arc::new(shared) };
+    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
+    http_server::run(listener, limits, metrics, answer, &tasks).await;
 }
 
 fn limits(options: &Options) -> http_server::Limits {
@@ -177,8 +194,9 @@ fn dispatch(
     let mut extras = Extras::of_route(&head.headers, &options.response_headers, denies);
     extras.translates = shared.guards.translates_addresses;
     let answered = |outcome| Dispatched::Outcome(route, extras.clone(), outcome);
-    // These options limit the clients of Consul's API, and must not lock out an administrator.
-    let access = Some(&options.access).filter(|_| !shared.guards.is_admin_socket);
+    // These options limit the clients of Consul's API, and must not lock out an administrator or a project.
+    let access = Some(&options.access)
+        .filter(|_| !shared.guards.is_admin_socket && shared.container.is_none());
     if let Some(Err(failure)) = access.map(|access| access.path(&path)) {
         return answered(Err(failure));
     }
@@ -326,6 +344,12 @@ fn start(
     method: &Method,
 ) -> Dispatched {
     let route = call.route;
+    let handler =
+        match call.common.container.as_ref().map_or(Ok(handler), |gate| gate.admit(&call, handler))
+        {
+            Ok(handler) => handler,
+            Err(failure) => return Dispatched::Outcome(route, extras, Err(failure)),
+        };
     let admitted = admit(&mut call, right, method).and_then(|admitted| {
         let runs_later =
             matches!((handler, &admitted), (Handler::Async(_), _) | (_, Admitted::Through(_)));

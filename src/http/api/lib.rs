@@ -50,6 +50,7 @@ mod params;
 mod prepared;
 mod prepared_definition;
 mod project_scope;
+mod project_store;
 mod response;
 mod routes;
 mod session;
@@ -66,6 +67,8 @@ mod zookeeper;
 pub use context::{Backends, Guards, LeaveRequest, Options, ReloadRequest};
 pub use dispatch::serve_tls;
 pub use dispatch::{serve, serve_guarded};
+#[doc(hidden)]
+pub use project_store::ProjectPort;
 
 pub use self::{cache::Cache, definitions::parse_check, definitions::parse_service};
 pub use self::{head::Access, head::Network, routes::RouteText, routes::routes};

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Batch, Collection, Operation, Raw, Record};
+use client::{Batch, Client, Collection, Operation, Raw, Record};
 use fleet_types::volumes::Update;
 use fleet_types::{Assignment, Loss, Service, keys};
 use planner::Plan;
 
 use super::mirror::Mirror;
+use crate::project_store;
 use crate::volumes::operations;
 
 /// The writes of one round.
@@ -51,7 +52,7 @@ impl<'a> Writes<'a> {
         self.batch.add_together(operations(update, self.all, |key| self.mirror.stored(key)), 0);
     }
 
-    pub(super) fn add_plan(&mut self, plan: &Plan) {
+    pub(super) fn add_plan(&mut self, plan: &Plan, client: &Client) {
         let project = &plan.project;
         if let Some(record) = &plan.record {
             let key = format!("{}{project}", keys::PROJECT);
@@ -83,7 +84,9 @@ impl<'a> Writes<'a> {
             let rest = [self.unchanged(keys::PROJECT, project), record, self.all.remove(&key)];
             let others =
                 [journal, format!("{}{project}", keys::IMAGES)].map(|key| self.all.remove(&key));
-            self.batch.add_together(rest.into_iter().chain(others).chain(blobs), 0);
+            let own_keys = project_store::loses_keys(&self.mirror.state, project)
+                .then(|| project_store::remove_keys(client, project));
+            self.batch.add_together(rest.into_iter().chain(others).chain(blobs).chain(own_keys), 0);
         } else if self.mirror.state.progress.get(project) != Some(&plan.progress) {
             self.put(&key, Some(&plan.progress), None);
         }

@@ -250,7 +250,7 @@ impl<'a> Term<'a> {
         let stored = |key: &str| self.mirror.stored(key).map(|stored| stored.value.clone());
         writes.add_ingress(self.ingress.review(&self.mirror.state, stored));
         for plan in &plans {
-            writes.add_plan(plan);
+            writes.add_plan(plan, &self.leader.admin.client);
             if !plan.progress.is_busy && !plan.has_ended && plan.record.is_none() {
                 writes.add_garbage(&plan.project);
             }
@@ -266,10 +266,12 @@ impl<'a> Term<'a> {
                 // The copy is behind the store. Its next change may be the cause.
                 drop(timeout(RETRY_PAUSE, self.mirror.follow()).await);
                 self.mirror.touch_all();
+                plans.clear();
                 break;
             };
             written = index;
         }
+        crate::project_store::follow_plans(&self.leader.admin.client, &plans).await;
         let echo = async {
             while self.mirror.version(keys::ROUND) < written {
                 self.mirror.follow().await;
