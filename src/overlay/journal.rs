@@ -12,7 +12,7 @@ use base::model::SessionId;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::balance::{Bindings, LocalCopy};
+use super::balance::{Bindings, LocalCopy, LocalRole};
 use super::ipv6;
 use super::layout::{Layout, is_single};
 use super::records::NetworkRecord;
@@ -60,6 +60,9 @@ pub(super) struct State {
     /// How these copies have bound their ports, if that is not the usual way.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) bindings: BTreeMap<String, Bindings>,
+    /// The roles of those copies that have a check for it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) roles: BTreeMap<String, LocalRole>,
     /// The options that the container engine gives to new bridges.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) bridge_defaults: BTreeMap<String, String>,

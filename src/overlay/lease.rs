@@ -132,6 +132,7 @@ impl Overlay {
             let named = state.endpoints.iter().filter(|(_, it)| !it.names.is_empty());
             self.inner.named.send_replace(named.map(|(id, _)| id.clone()).collect());
             self.inner.balancing.stored.send_replace(state.copies);
+            self.inner.balancing.stored_roles.send_replace(state.roles);
             tokio::select! {
                 () = changed => {}
                 _ = ticks.tick() => {

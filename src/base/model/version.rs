@@ -53,6 +53,8 @@ pub enum Feature {
     SessionChecks,
     /// Changes of ZooKeeper's servers that not all files know of, and the recovery of an ensemble.
     DynamicEnsemble,
+    /// Services whose copies have their own volumes, a primary, or access to the store.
+    ReplicatingServices,
 }
 
 impl Feature {
@@ -73,7 +75,8 @@ impl Feature {
             | Self::AuthMethods
             | Self::LargeEntries
             | Self::SessionChecks
-            | Self::DynamicEnsemble => 10,
+            | Self::DynamicEnsemble
+            | Self::ReplicatingServices => 10,
         }
     }
 

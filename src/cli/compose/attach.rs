@@ -172,6 +172,12 @@ impl Process<'_> {
         }
     }
 
+    /// Opens the output of a container for [`read_output`]. It begins with what the container writes next.
+    pub(super) async fn open_output(&self) -> Result<Box<dyn AsyncRead + Unpin>> {
+        let path = format!("/containers/{}/attach?stream=1&stdout=1&stderr=1", self.id);
+        Ok(Box::new(self.hijack(&path, String::new()).await?))
+    }
+
     async fn exit_code(&self, exit: impl Future<Output = Result<i64>>) -> Result<Option<u8>> {
         let can_detach = self.streams.has_terminal && self.streams.has_input;
         let code = if can_detach { timeout(EXIT_WAIT, exit).await.ok() } else { Some(exit.await) };
@@ -179,7 +185,7 @@ impl Process<'_> {
     }
 
     /// Sends a request after which the connection carries the streams of the process.
-    async fn hijack(&self, path: &str, body: String) -> Result<impl Socket> {
+    async fn hijack(&self, path: &str, body: String) -> Result<impl Socket + use<>> {
         let stream = TokioIo::new(self.fleet.clone().open(self.host.to_owned()).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let request = Request::post(path)
@@ -256,11 +262,25 @@ async fn copy_input(mut writer: impl AsyncWrite + Unpin, passes_end: bool) -> Re
     Ok(())
 }
 
-/// Without a terminal, the output comes in frames: a stream's number, three zeros, a length, and the bytes.
 async fn copy_output(
     reader: impl AsyncRead + Unpin,
     has_terminal: bool,
     console: &mut Console<'_>,
+) -> Result<()> {
+    let write = |is_error: bool, bytes: &[u8]| {
+        let out = if is_error { &mut *console.err } else { &mut *console.out };
+        out.write_all(bytes)?;
+        Ok(out.flush()?)
+    };
+    read_output(reader, has_terminal, write).await
+}
+
+/// Passes each part of the output to `write`, after whether it is of standard error. Without a terminal, the output
+/// comes in frames: a stream's number, three zeros, a length, and the bytes.
+pub(super) async fn read_output(
+    reader: impl AsyncRead + Unpin,
+    has_terminal: bool,
+    mut write: impl FnMut(bool, &[u8]) -> Result<()>,
 ) -> Result<()> {
     let mut reader = BufReader::with_capacity(CHUNK_BYTES, reader);
     while !reader.fill_buf().await?.is_empty() {
@@ -275,9 +295,7 @@ async fn copy_output(
             if count == 0 {
                 bail!("the output of the command was cut off");
             }
-            let out = if is_error { &mut *console.err } else { &mut *console.out };
-            out.write_all(&bytes[..count])?;
-            out.flush()?;
+            write(is_error, &bytes[..count])?;
             reader.consume(count);
             rest -= count;
         }

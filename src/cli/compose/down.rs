@@ -66,13 +66,14 @@ impl Down {
         let before = FleetSnapshot::read(&fleet, &name).await?;
         let steps =
             Steps { invocation, fleet: &fleet, project: &name, timeout: self.grace.timeout };
-        let own_volumes = files.as_ref().filter(|_| self.volumes).map(own_volumes);
+        let volumes_of = |files: &Project| deploy::own_volumes(files, before.hosts.volumes.keys());
+        let own_volumes = files.as_ref().filter(|_| self.volumes).map(volumes_of);
         let files = files.filter(|_| !invocation.is_only_named());
         let stored = before.stored.as_ref().filter(|view| !view.project.is_ending);
         let code = if !self.services.is_empty() {
             self.remove_named(&steps, before.stored.as_ref(), console).await?
         } else if let Some((view, files)) = stored.zip(files.as_ref()) {
-            let scope = Scope::new(&view.project, files);
+            let scope = Scope::new(&view.project, files, volumes_of(files));
             Box::pin(self.remove_scope(&steps, &before.hosts, scope, console)).await?
         } else {
             self.remove_project(&steps, own_volumes, console).await?
@@ -191,11 +192,6 @@ impl Down {
     }
 }
 
-fn own_volumes(files: &Project) -> BTreeSet<String> {
-    let own = files.volumes.values().filter(|volume| !volume.external);
-    own.map(|volume| volume.name.clone()).collect()
-}
-
 /// The deployed services, by what the files say of them.
 #[derive(Default)]
 struct Scope {
@@ -211,8 +207,8 @@ struct Scope {
 }
 
 impl Scope {
-    fn new(stored: &fleet_types::Project, files: &Project) -> Self {
-        let mut scope = Self { volumes: own_volumes(files), ..Self::default() };
+    fn new(stored: &fleet_types::Project, files: &Project, volumes: BTreeSet<String>) -> Self {
+        let mut scope = Self { volumes, ..Self::default() };
         for (name, service) in &stored.services {
             if files.services.contains_key(name) || service.one_off_of.is_some() {
                 scope.active.insert(name.clone());
@@ -220,7 +216,7 @@ impl Scope {
                 scope.inactive.insert(name.clone());
             } else {
                 scope.orphans.insert(name.clone());
-                scope.shared_with_orphans.extend(&service.placement.volumes & &scope.volumes);
+                scope.shared_with_orphans.extend(&service.all_volumes() & &scope.volumes);
             }
         }
         scope

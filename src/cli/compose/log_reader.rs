@@ -6,6 +6,7 @@ use anyhow::Result;
 use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::errors::Error::DockerResponseServerError;
+use bollard::models::ContainerStateStatusEnum;
 use bollard::query_parameters::LogsOptions;
 use cli_base::moment;
 use deploy::Fleet;
@@ -16,8 +17,10 @@ use fleet_types::api::ContainerView;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 
+use super::attach::{Process, read_output};
 use super::containers::{engine_error, host_is_down, is_missing};
 use super::log_printer::Printer;
+use super::terminal::Streams;
 
 /// A longer line is printed in parts, in bytes.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -69,6 +72,8 @@ pub(super) struct Cursor {
     tail: Option<u64>,
     /// Whether the log driver keeps no log that the Engine can read.
     is_unreadable: bool,
+    /// Whether a reader has attached to the container in place of that.
+    has_attached: bool,
     /// Why the last reader has failed.
     pub(super) problem: Option<String>,
 }
@@ -91,6 +96,8 @@ impl Cursor {
 /// Why a reader has stopped early.
 enum Failure {
     Engine(bollard::errors::Error),
+    /// The stream from a container without a log has failed.
+    Stream(anyhow::Error),
     HostIsDown,
     /// The output is closed, which ends the command.
     Output(anyhow::Error),
@@ -108,6 +115,8 @@ pub(super) struct Reader<'a, 'p, 'c> {
     pub(super) printer: &'a RefCell<Printer<'p, 'c>>,
     /// Whether it reads until the container stops.
     pub(super) follows: bool,
+    /// Whether it attaches to a container that has no log.
+    pub(super) attaches: bool,
 }
 
 impl Reader<'_, '_, '_> {
@@ -130,6 +139,9 @@ impl Reader<'_, '_, '_> {
             }
             Err(Failure::Engine(error)) => {
                 Some(format!("can't read the log of {name} on {host}: {}", engine_error(error)))
+            }
+            Err(Failure::Stream(error)) => {
+                Some(format!("can't read the output of {name} on {host}: {error}"))
             }
             Err(Failure::HostIsDown) => Some(host_is_down(&self.container).to_string()),
             Err(Failure::Output(error)) => return Err(error),
@@ -156,7 +168,14 @@ impl Reader<'_, '_, '_> {
             tail = None;
         }
         let since = range.since.max(cursor.last);
-        self.copy(&engine, Range { since, tail, ..range }, cursor).await?;
+        match self.copy(&engine, Range { since, tail, ..range }, cursor).await {
+            Err(Failure::Engine(DockerResponseServerError { status_code: 501, .. }))
+                if self.attaches =>
+            {
+                Box::pin(self.attach(&engine, cursor)).await?;
+            }
+            copied => copied?,
+        }
         if self.follows {
             let state = engine.inspect_container(&report.id, None).await?.state.unwrap_or_default();
             let restarts = state.restarting == Some(true);
@@ -178,13 +197,6 @@ impl Reader<'_, '_, '_> {
         range: Range,
         cursor: &mut Cursor,
     ) -> Result<(), Failure> {
-        let print = |time: Timestamp, text: &[u8]| {
-            let time = format!("{time:.9}");
-            self.printer
-                .borrow_mut()
-                .line(&self.container.name, &time, text)
-                .map_err(Failure::Output)
-        };
         let printed = cursor.last;
         let mut log = engine.logs(&self.container.report.id, Some(range.options(self.follows)));
         // The beginnings of long lines, of standard output and standard error.
@@ -202,14 +214,57 @@ impl Reader<'_, '_, '_> {
             }
             cursor.last = cursor.last.max(Some(time));
             let line = &mut begun[usize::from(matches!(part, LogOutput::StdErr { .. }))];
-            for piece in text.split_inclusive(|byte| *byte == b'\n') {
-                line.extend(piece);
-                if line.pop_if(|last| *last == b'\n').is_some() || line.len() >= LINE_BYTES_MAX {
-                    print(time, &std::mem::take(line))?;
-                }
-            }
+            self.print_lines(time, line, text).map_err(Failure::Output)?;
         };
-        begun.iter().filter(|line| !line.is_empty()).try_for_each(|line| print(time, line))?;
+        self.print_rest(time, &begun)?;
         Ok(ended.map(drop)?)
+    }
+
+    /// Prints what a container writes from now on, until it exits.
+    async fn attach(&self, engine: &Docker, cursor: &mut Cursor) -> Result<(), Failure> {
+        let ContainerView { name, host, report, .. } = &self.container;
+        if !std::mem::replace(&mut cursor.has_attached, true) {
+            let warning = format!("{name} keeps no log, so its output until now is missing");
+            self.printer.borrow_mut().warn(warning).map_err(Failure::Output)?;
+        }
+        let streams = Streams { has_terminal: false, has_input: false };
+        let output =
+            Process { fleet: self.fleet, host, id: &report.id, streams }.open_output().await;
+        // The stream of a container that has exited would stay open until its next start.
+        let found = engine.inspect_container(&report.id, None).await?;
+        if found.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::RUNNING) {
+            return Ok(());
+        }
+        let has_terminal = found.config.and_then(|config| config.tty) == Some(true);
+        let mut begun = [Vec::new(), Vec::new()];
+        let mut is_closed = false;
+        let print = |is_error: bool, text: &[u8]| {
+            let printed = self.print_lines(moment::now(), &mut begun[usize::from(is_error)], text);
+            is_closed = printed.is_err();
+            printed
+        };
+        let ended = read_output(output.map_err(Failure::Stream)?, has_terminal, print).await;
+        self.print_rest(moment::now(), &begun)?;
+        ended.map_err(if is_closed { Failure::Output } else { Failure::Stream })
+    }
+
+    /// Adds text to a line that has begun, and prints the lines that are complete then.
+    fn print_lines(&self, time: Timestamp, line: &mut Vec<u8>, text: &[u8]) -> Result<()> {
+        for piece in text.split_inclusive(|byte| *byte == b'\n') {
+            line.extend(piece);
+            if line.pop_if(|last| *last == b'\n').is_some() || line.len() >= LINE_BYTES_MAX {
+                self.print(time, &std::mem::take(line))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn print_rest(&self, time: Timestamp, begun: &[Vec<u8>]) -> Result<(), Failure> {
+        let mut lines = begun.iter().filter(|line| !line.is_empty());
+        lines.try_for_each(|line| self.print(time, line)).map_err(Failure::Output)
+    }
+
+    fn print(&self, time: Timestamp, text: &[u8]) -> Result<()> {
+        self.printer.borrow_mut().line(&self.container.name, &format!("{time:.9}"), text)
     }
 }

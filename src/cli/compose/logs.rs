@@ -99,6 +99,7 @@ impl Logs {
         let view = fleet.deployed(&name).await?;
         check_known(invocation, &view, &self.services)?;
         let mut options = LogOptions {
+            attaches: false,
             selection: Selection { services: self.services, index, has_one_offs: false },
             range: Range { since: self.since, until: self.until, tail },
             style: Style {
@@ -135,6 +136,8 @@ pub(super) struct LogOptions {
     pub(super) selection: Selection,
     pub(super) range: Range,
     pub(super) style: Style,
+    /// Whether the output of a container without a log is read from the container itself.
+    pub(super) attaches: bool,
 }
 
 /// Prints what the containers have written so far.
@@ -148,7 +151,13 @@ async fn show(
     containers.retain(|container| !container.report.id.is_empty());
     printer.borrow_mut().make_room(&containers);
     let read = |container: &ContainerView| {
-        let reader = Reader { fleet, container: container.clone(), printer, follows: false };
+        let reader = Reader {
+            fleet,
+            container: container.clone(),
+            printer,
+            follows: false,
+            attaches: false,
+        };
         let (id, reading) = (key(container), reader.run(options.range, Cursor::default()));
         async move { (id, reading.await) }
     };
@@ -216,7 +225,8 @@ async fn follow_from(
             if let Some(cursor) = slot.take_if(|cursor| cursor.may_have_more(container, range)) {
                 let container = (*container).clone();
                 let reading =
-                    Reader { fleet, container, printer, follows: true }.run(range, cursor);
+                    Reader { fleet, container, printer, follows: true, attaches: options.attaches }
+                        .run(range, cursor);
                 readers.push(async move { (id, reading.await) });
             }
         }

@@ -110,6 +110,9 @@ fn print_failure(
     for obstacle in Obstacle::distinct(finished.outcome.obstacles()) {
         console.print_error(format_args!("Error: {}", shown(&obstacle.to_string())))?;
     }
+    for sentence in finished.view.iter().flat_map(ProjectView::ahead_of_release) {
+        console.print_error(format_args!("{}.", shown(&sentence)))?;
+    }
     console.print_error(match aftermath {
         Aftermath::Paused => {
             "\"portolan compose up\" tries again, and \"portolan compose rollback\" goes back."
@@ -156,7 +159,7 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             record.is_changing() && record.template != container.instance.spec.template
         }) && container.instance.wanted == Wanted::Run;
         *states
-            .entry(if is_old { "to replace".to_owned() } else { container.state() })
+            .entry(if is_old { "to replace".to_owned() } else { container.state_and_role() })
             .or_default() += 1;
         hosts.insert(&container.host);
     }

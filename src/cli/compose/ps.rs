@@ -226,7 +226,8 @@ fn image<'a>(view: &'a ProjectView, container: &ContainerView) -> &'a str {
 
 fn as_row(view: &ProjectView, container: &ContainerView) -> Vec<String> {
     let ContainerView { name, host, .. } = container;
-    let (state, ports, why) = (container.state(), view.ports(container), view.reason(container));
+    let (state, ports, why) =
+        (container.state_and_role(), view.ports(container), view.reason(container));
     let (image, service) = (image(view, container), service_of(view, container));
     [name, image, service, host, &state, &ports, &why].map(shown).to_vec()
 }
@@ -256,6 +257,7 @@ fn as_json(view: &ProjectView, container: &ContainerView) -> Value {
         "Ports": view.ports(container),
         "Publishers": report.ports.iter().filter_map(publisher).collect::<Vec<_>>(),
         "StartedAt": report.started_at,
+        "Role": container.role().unwrap_or_default(),
         "Host": container.host,
         "Address": container.address,
         "Reason": view.reason(container),

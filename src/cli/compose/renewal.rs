@@ -30,7 +30,7 @@ pub(super) struct Renewal<'a> {
 
 impl Renewal<'_> {
     /// Removes what is in the way of a deployment. Its images are there by now.
-    pub(super) async fn run(&self, change: &Change, console: &mut Console<'_>) -> Result<()> {
+    pub(super) async fn run(&self, change: &mut Change, console: &mut Console<'_>) -> Result<()> {
         let Change::Up(deployment) = change else { return Ok(()) };
         if self.anonymous.is_some() && deployment.take_over.is_some() {
             bail!("A take-over keeps all volumes. Run \"up --renew-anon-volumes\" after it");
@@ -40,6 +40,7 @@ impl Renewal<'_> {
         for name in &volumes {
             services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
         }
+        deployment.removed_first.clone_from(&services);
         if !services.is_empty() || !volumes.is_empty() {
             // Nothing is removed for a deployment that the server would refuse.
             let manner = Manner { is_dry_run: true, timeout: None };

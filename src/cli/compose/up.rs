@@ -183,13 +183,13 @@ impl Up {
         if let Some(take_over) = snapshot.take_over(project)? {
             confirm_take_over(&project.name, &take_over, self.yes || invocation.dry_run, console)?;
         }
-        let request =
+        let mut request =
             up.prepare(&snapshot, &self.images.quiet(invocation).printer(console)).await?;
         let steps =
             Steps { invocation, fleet: &fleet, project: &project.name, timeout: self.timeout };
         let anonymous = self.renew_anon_volumes.then_some(self.services.as_slice());
         let renewal = Renewal { steps, snapshot: &snapshot, anonymous, is_agreed: self.yes };
-        Box::pin(renewal.run(&request.change, console)).await?;
+        Box::pin(renewal.run(&mut request.change, console)).await?;
         let Some(ending) = carry_out(request, invocation, &fleet, console).await? else {
             return Ok(FAILED);
         };
@@ -205,6 +205,7 @@ impl Up {
             return Ok(DONE);
         }
         let options = LogOptions {
+            attaches: true,
             selection: Selection {
                 services: self.attached_services(project),
                 ..Selection::default()

@@ -41,7 +41,7 @@ impl Volumes {
         let users =
             || self.services.iter().filter_map(|name| named.view.project.services.get(name));
         volumes.retain(|(name, _), _| {
-            self.services.is_empty() || users().any(|user| user.placement.volumes.contains(name))
+            self.services.is_empty() || users().any(|user| user.uses_volume(name))
         });
         let lines = if self.quiet {
             let mut names: Vec<_> = volumes.keys().map(|(name, _)| shown(name)).collect();

@@ -36,6 +36,8 @@ pub(super) struct Container {
     pub(super) health: Option<(CheckStatus, String)>,
     /// For a copy of a Compose service: whether the balancer sends it connections.
     pub(super) is_balanced_to: Option<bool>,
+    /// For a copy of a service with `x-primary`: the tag of its role.
+    pub(super) role: Option<&'static str>,
     /// Its connections to the networks in which it has names, by the id of the network.
     pub(super) connections: BTreeMap<String, Connection>,
     /// Its addresses in the networks of the cluster, by the name of the network.
@@ -143,6 +145,7 @@ impl Container {
             runs: runs(&state),
             health,
             is_balanced_to: None,
+            role: None,
             sandbox,
             process: state.pid.filter(|process| *process > 0),
             stop_time: Duration::from_secs(config.stop_timeout.unwrap_or(0).unsigned_abs())

@@ -55,6 +55,9 @@ const EVENTS: [&str; 11] = [
     "disconnect",
 ];
 
+/// The tags `primary` and `replica`, by container.
+type Roles = BTreeMap<String, &'static str>;
+
 /// What connects the containers of this host with others. Both parts may be off.
 #[derive(Clone, Default)]
 pub struct Networking {
@@ -73,6 +76,13 @@ impl Networking {
     async fn passed_over_changed(&self, known: &BTreeSet<String>) -> BTreeSet<String> {
         match &self.overlay {
             Some(overlay) => overlay.passed_over_changed(known).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn roles_changed(&self, known: &Roles) -> Roles {
+        match &self.overlay {
+            Some(overlay) => overlay.role_tags_changed(known).await,
             None => std::future::pending().await,
         }
     }
@@ -196,6 +206,7 @@ struct Follower<'a> {
     waiting: BTreeSet<String>,
     /// The copies of Compose services to which the balancer sends no connections.
     passed_over: BTreeSet<String>,
+    roles: Roles,
     tasks: FuturesUnordered<BoxFuture<'a, (String, Seen)>>,
 }
 
@@ -234,6 +245,7 @@ impl Follower<'_> {
             began,
             waiting: BTreeSet::new(),
             passed_over: BTreeSet::new(),
+            roles: networking.roles_changed(&Roles::new()).now_or_never().unwrap_or_default(),
             tasks: FuturesUnordered::new(),
         };
         let first = networking.passed_over_changed(&follower.passed_over).now_or_never();
@@ -256,6 +268,7 @@ impl Follower<'_> {
                 },
                 Some((id, seen)) = follower.tasks.next() => follower.finish(&id, seen),
                 now = networking.passed_over_changed(&follower.passed_over) => follower.pass_over(now),
+                now = networking.roles_changed(&follower.roles) => follower.change_roles(now),
                 _ = ticks.tick() => follower.look_at_all().await?,
             }
         }
@@ -311,6 +324,15 @@ impl Follower<'_> {
         }
     }
 
+    /// Looks at the running copies whose roles have changed.
+    fn change_roles(&mut self, now: Roles) {
+        let before = std::mem::replace(&mut self.roles, now);
+        let changed = self.known.keys().filter(|id| before.get(*id) != self.roles.get(*id));
+        for id in changed.cloned().collect::<Vec<_>>() {
+            self.look_at(&id);
+        }
+    }
+
     /// Looks at all running containers, and at those that are registered. Forgets all others.
     async fn look_at_all(&mut self) -> Result<(), Error> {
         let running = timeout(ANSWER_MAX, self.engine.list_containers(None)).await;
@@ -339,6 +361,7 @@ impl Follower<'_> {
         let (engine, registrar, networking) = (self.engine, self.registrar, self.networking);
         let (inspections, reporter, has_ended) = (self.inspections, self.reporter, known.has_ended);
         let is_chosen = !self.passed_over.contains(&id);
+        let role = self.roles.get(&id).copied();
         self.tasks.push(Box::pin(async move {
             let container = if is_over {
                 Ok(None)
@@ -354,6 +377,7 @@ impl Follower<'_> {
             let seen = match container.map(|found| found.filter(|container| container.runs)) {
                 Ok(Some(mut container)) => {
                     container.is_balanced_to = container.is_behind_balancer().then_some(is_chosen);
+                    container.role = role;
                     networking.describe(&container).await;
                     let must_wait = !registrar.register(&container).await;
                     Seen::Running { container: Box::new(container), must_wait }

@@ -175,6 +175,7 @@ impl<'a> Port<'a> {
             tags.extend(labels.get("com.docker.compose.project").cloned());
             tags.extend(traefik_tags);
         }
+        tags.extend(self.container.role.map(str::to_owned));
         tags
     }
 

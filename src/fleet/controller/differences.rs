@@ -98,12 +98,17 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
         ),
         ("constraints", list(placement.constraints.iter().map(ToString::to_string).collect())),
         ("named volumes", list(placement.volumes.iter().cloned().collect())),
+        (
+            "volumes of each copy",
+            list(placement.copy_volumes.keys().map(|pattern| pattern.0.clone()).collect()),
+        ),
         ("networks", list(reach.networks.keys().cloned().collect())),
         ("depends on", list(service.depends_on.keys().cloned().collect())),
         (
             "ingress",
             list(routes.iter().map(|route| format!("{}{}", route.host, route.path)).collect()),
         ),
+        ("x-store", if service.uses_store { "true".to_owned() } else { String::new() }),
         ("schedule", service.cron.iter().map(|cron| cron.schedule.as_str()).collect()),
     ];
     let mut all: Settings =
@@ -121,7 +126,10 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
     hide("options of routes".to_owned(), format!("{:?}", options.collect::<Vec<_>>()));
     hide("ports".to_owned(), format!("{:?}", reach.ports));
     let template = blob(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
-    let Template { request, deliveries, .. } = template.unwrap_or_default();
+    let Template { request, deliveries, primary, .. } = template.unwrap_or_default();
+    if let Some(commands) = primary {
+        hide("x-primary".to_owned(), serde_json::to_string(&commands).unwrap_or_default());
+    }
     // A mount that becomes a travelling file leaves the request, but the service still has volumes.
     hide("volumes".to_owned(), String::new());
     for delivery in deliveries {

@@ -29,6 +29,7 @@ mod internet;
 mod leader;
 mod networks;
 pub mod overview;
+mod project_store;
 mod sample_feed;
 mod store;
 mod volumes;

@@ -47,7 +47,7 @@ pub use fleet::Fleet;
 pub use logs::FailureLogs;
 pub use pending::{Aftermath, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, TakeOver};
-pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, translate};
+pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, own_volumes, translate};
 pub use transport::{AdminSocket, Reply, Request, Transport};
 pub use up::{Up, UpOptions, select};
 pub use waiter::Decider;

@@ -82,6 +82,10 @@ fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a Contai
         match obstacle {
             Obstacle::Container { container, .. } => drop(named.insert(container)),
             Obstacle::RouteRefused { container, .. } => drop(closed.insert(container)),
+            Obstacle::NoPrimary { service } => {
+                let first = view.containers.iter().find(|copy| copy.instance.service == *service);
+                closed.extend(first.map(|copy| &copy.name));
+            }
             Obstacle::Stuck { name, .. } => drop(named.insert(name)),
             Obstacle::Blocked { service, .. } => add_needed(&view.project, service, &mut services),
             Obstacle::UpdateFailed { services: failed, .. } => services.extend(failed),
@@ -94,7 +98,7 @@ fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a Contai
         if is_late {
             return report.health == Some(Health::Starting);
         }
-        // A program often logs the port on which it does listen.
+        // A program often logs the port on which it does listen, or why it is not the primary.
         if closed.first() == Some(&name) {
             return true;
         }

@@ -125,6 +125,7 @@ impl FleetSnapshot {
     ) -> Result<Deployment> {
         self.home().clone_into(&mut context.home);
         self.check_home(project, &context)?;
+        context.is_fleet_old = !self.hosts.knows_replication;
         context.is_folder_on_home =
             !self.fleet.is_remote() && !self.hosts.is_confined && context.home == self.hosts.server;
         context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;

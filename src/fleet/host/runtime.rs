@@ -116,6 +116,20 @@ pub trait Runtime: Send + Sync + 'static {
         std::future::ready(None)
     }
 
+    /// Checks the roles of the containers with `x-primary`, for their reports. It has only one caller.
+    fn check_roles(&self) -> impl Future<Output = std::convert::Infallible> + Send {
+        std::future::pending()
+    }
+
+    /// Runs a program in a container, and returns its exit code.
+    fn execute(
+        &self,
+        _id: &str,
+        _command: &[String],
+    ) -> impl Future<Output = Result<i64, RuntimeError>> + Send {
+        std::future::ready(Err(RuntimeError::Failed("this engine runs no commands".to_owned())))
+    }
+
     /// The time between two calls of [`Self::sweep_images`]; `None` if this engine removes no images.
     fn sweep_interval(&self) -> Option<Duration> {
         None

@@ -94,6 +94,10 @@ fn require(holds: bool, rule: &'static str) -> Rule {
     if holds { Ok(()) } else { Err(rule) }
 }
 
+fn volumes_of(service: &Service, number: u32) -> impl Iterator<Item = String> {
+    service.placement.volumes.iter().cloned().chain(service.volumes_of_copy(number))
+}
+
 impl Checker<'_> {
     fn report(&self, host: &str, name: &str) -> Option<&Report> {
         self.state.statuses.get(&self.plan.project)?.get(host)?.reports.get(name)
@@ -147,19 +151,26 @@ impl Checker<'_> {
         )?;
         let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
         let service = self.project.services.get(&new.service).filter(|_| starts);
-        let mut volumes = service.into_iter().flat_map(|service| &service.placement.volumes);
-        let is_held = volumes.any(|name| self.state.transfers.holding(name).is_some());
+        let first = service.and_then(|service| service.restored_copy);
+        require(
+            first.is_none_or(|first| first == new.number),
+            "it would start before the restored copy",
+        )?;
+        let mut volumes = service.into_iter().flat_map(|service| volumes_of(service, new.number));
+        let is_held = volumes.any(|name| self.state.transfers.holding(&name).is_some());
         require(!is_held, "it would start while its volume is transferred")?;
         if service.is_some_and(|service| service.placement.home.is_some() && !service.is_global) {
             self.is_home(host)?;
+        }
+        if let Some(service) = service {
+            self.has_volumes(host, service.volumes_of_copy(new.number))?;
         }
         if old.is_some_and(|old| old.incarnation == new.incarnation) {
             return Ok(());
         }
         let service = self.project.services.get(&new.service).ok_or("it has no service")?;
         require(self.state.standing(host) == Standing::Up, "its host is not up")?;
-        let has_storage =
-            !service.placement.volumes.is_empty() || service.placement.stays.is_some();
+        let has_storage = service.has_volumes() || service.placement.stays.is_some();
         let is_alone = has_storage && !service.shares_storage
             || new.spec.is_singleton
             || old.is_some_and(|old| old.spec.is_singleton);
@@ -169,6 +180,7 @@ impl Checker<'_> {
         )?;
         if !service.is_global {
             self.has_its_data(host, service)?;
+            self.has_volumes(host, service.volumes_of_copy(new.number))?;
         }
         if old.is_some() {
             return Ok(());
@@ -194,7 +206,11 @@ impl Checker<'_> {
         if service.placement.home.is_some() {
             self.is_home(host)?;
         }
-        for name in &service.placement.volumes {
+        self.has_volumes(host, service.placement.volumes.iter().cloned())
+    }
+
+    fn has_volumes(&self, host: &str, volumes: impl Iterator<Item = String>) -> Rule {
+        for name in &volumes.collect::<Vec<_>>() {
             if self.project.volumes.get(name).is_some_and(|volume| volume.is_remote) {
                 continue;
             }

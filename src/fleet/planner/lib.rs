@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | a command for a project | [`commands::apply`] | the project's next record |
 //! | the projects and the hosts' reports | [`plan()`] | a [`Plan`]: the next assignments, each with its reason |
+//! | an update | [`check_feasible`] | a refusal, if a copy would have no host |
 //! | a plan | [`check()`] | the rules that it breaks; the leader drops such a plan |
 //! | the samples over time | [`usage_history`] | how many copies a load needs, and when copies may move |
 //! | a command for volumes, or time | [`transfers`] | the next step of a move, a restore or a backup |
@@ -26,6 +27,7 @@
 pub mod backups;
 mod check;
 pub mod commands;
+mod feasibility;
 mod mounts;
 mod plan;
 mod reasons;
@@ -37,5 +39,6 @@ pub mod transfers;
 pub mod usage_history;
 
 pub use check::{Violation, check};
+pub use feasibility::{check_feasible, may_be_infeasible};
 pub use plan::{Plan, User, dry_run, find_losses, log_transfer, plan, users};
 pub use reasons::WhyWait;

@@ -35,9 +35,10 @@ impl Fleet {
         let mut state = State { now: MIDNIGHT, ..State::default() };
         for name in (1..=count).map(|number| format!("h{number}")) {
             let capacity = Resources { millicpus: 4000, memory: 8 << 30 };
-            state
-                .hosts
-                .insert(name.clone(), Host { id: name.clone(), capacity, ..Host::default() });
+            state.hosts.insert(
+                name.clone(),
+                Host { id: name.clone(), capacity, knows_replication: true, ..Host::default() },
+            );
             state.host_versions.insert(name.clone(), 1);
             state.live.insert(name);
         }

@@ -94,6 +94,10 @@ pub struct Deployment {
     pub orphans: BTreeSet<String>,
     /// The services whose containers are replaced even if nothing has changed (`--force-recreate`).
     pub recreate: BTreeSet<String>,
+    /// The services that the sender removes before the deployment, as for `--renew-anon-volumes`. A dry run
+    /// still finds their containers.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub removed_first: BTreeSet<String>,
     /// The services that stay as they are if the project has them, and are only started
     /// (`--no-recreate`).
     pub keep: BTreeSet<String>,
@@ -231,12 +235,18 @@ pub enum Action {
     DeleteVolume,
     /// The move, the restore or the backup of a volume takes a step.
     MoveVolume,
+    /// The primary is asked to give its role up.
+    HandOver,
+    /// A container has become the primary.
+    Primary,
 }
 
 impl std::fmt::Display for Action {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Create => "create",
+            Self::HandOver => "hand over",
+            Self::Primary => "primary",
             Self::Replace => "replace",
             Self::Start => "start",
             Self::Restart => "restart",
@@ -325,6 +335,8 @@ pub struct FleetView {
     pub data_homes: BTreeMap<String, crate::DataHome>,
     /// False in the answer of an earlier release, which would drop the options of routes.
     pub knows_route_options: bool,
+    /// Whether all servers and hosts are new enough for `x-per-copy`, `x-primary` and `x-store`.
+    pub knows_replication: bool,
     /// The networks of the cluster, each with the project that its label names.
     pub networks: BTreeMap<String, Option<String>>,
 }

@@ -35,7 +35,9 @@ mod load;
 pub mod outcome;
 pub mod overview;
 mod placeholders;
+mod primaries;
 mod problem;
+pub mod project_store;
 mod records;
 pub mod redact;
 mod sample;
@@ -51,14 +53,16 @@ pub mod zookeeper;
 pub use cron::{CronError, Timetable};
 pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};
 pub use placeholders::Placeholders;
+pub use primaries::{primaries, primary_problem};
 pub use problem::{IngressProblem, Problem, date};
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Condition, Constraint, Cron, DataHome,
-    Dependency, Entry, Goal, Healing, Health, History, Host, HostFiles, HostSettings, Image,
-    Instance, JobRun, Journal, Loss, Move, Network, OnFailure, Options, OrderOptions, OwnData,
-    Phase, Placement, Platform, Policy, Port, Presence, Progress, Project, Reach, Report,
-    Resources, Restart, Rollout, RolloutCheck, RolloutStatus, Service, Setback, Spec, Status,
-    Upkeep, Version, Volume, VolumeHost, Wanted,
+    Dependency, Entry, Goal, Handover, HandoverResult, Healing, Health, History, Host, HostFiles,
+    HostSettings, Image, Instance, JobRun, Journal, KeptServices, Loss, Move, Network, OnFailure,
+    Options, OrderOptions, OwnData, Phase, Placement, Platform, Policy, Port, Presence,
+    PrimaryRule, Progress, Project, Reach, ReleasePart, Report, Resources, Restart, Role, Rollout,
+    RolloutCheck, RolloutStatus, SLOT, Service, Setback, Spec, Status, Upkeep, Version, Volume,
+    VolumeHost, VolumePattern, Wanted, WhyKept,
 };
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,

@@ -37,3 +37,5 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub const ERROR_CHARS_MAX: usize = 600;
 /// Maximum number of ports in `expose`, over all services of a project. The Engine's request names each one.
 pub const EXPOSED_PORTS_MAX: usize = 200_000;
+/// Maximum number of copies of a service with `x-per-copy`. The project's record lists the volumes of each.
+pub const COPIES_WITH_VOLUMES_MAX: u32 = 1000;

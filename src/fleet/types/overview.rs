@@ -112,6 +112,9 @@ pub struct ProjectOverview {
     pub view: ProjectView,
     /// The containers of each service.
     pub services: BTreeMap<String, Tally>,
+    /// The services that have no primary or several, each with a sentence.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub primary_problems: BTreeMap<String, String>,
     /// The selected containers.
     pub listing: Listing,
 }

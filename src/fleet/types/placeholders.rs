@@ -29,16 +29,15 @@ impl Placeholders<'_> {
 
     /// Fills in the known placeholders. All others stay, because they may be a program's own.
     pub fn fill(&self, text: &str) -> String {
-        let mut parts = text.split("{{");
-        let mut filled = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let known = part.split_once("}}");
-            match known.and_then(|(name, rest)| Some((self.value(name.trim())?, rest))) {
-                Some((value, rest)) => filled.extend([value.as_str(), rest]),
-                None => filled.extend(["{{", part]),
-            }
-        }
-        filled
+        replace(text, |name| self.value(name))
+    }
+
+    /// Fills in only the name of the service, and writes the number of the copy as [`SLOT`](crate::SLOT).
+    pub fn fill_service(&self, text: &str) -> String {
+        replace(text, |name| match name {
+            ".Task.Slot" => Some(crate::SLOT.to_owned()),
+            _ => self.value(name).filter(|_| name.starts_with(".Service.")),
+        })
     }
 
     fn value(&self, name: &str) -> Option<String> {
@@ -54,6 +53,19 @@ impl Placeholders<'_> {
             _ => return None,
         })
     }
+}
+
+fn replace(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
+    let mut parts = text.split("{{");
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let known = part.split_once("}}");
+        match known.and_then(|(name, rest)| Some((value(name.trim())?, rest))) {
+            Some((value, rest)) => filled.extend([value.as_str(), rest]),
+            None => filled.extend(["{{", part]),
+        }
+    }
+    filled
 }
 
 #[cfg(test)]

@@ -51,6 +51,10 @@ pub enum Problem {
     Blocked { project: String, service: String, why: String },
     /// A service with `x-autoscale` lacks measurements.
     Unmeasured { project: String, service: String, why: String },
+    /// No copy passes the check of `x-primary`.
+    NoPrimary { project: String, service: String },
+    /// More than one copy passes it.
+    TwoPrimaries { project: String, service: String, chosen: String, other: String },
     /// A job has missed its runs.
     JobStalled { project: String, service: String, why: String },
     /// A host doesn't forward a published port.
@@ -63,6 +67,8 @@ pub enum Problem {
     VolumesHeld { volumes: String, kind: Kind },
     /// Another host than that of a volume has one with the same name, which no service uses.
     VolumeTwin { project: String, volume: String, host: String, twin_host: String },
+    /// Two copies with data of their own are on one host. `volumes` are those of the second one.
+    CopiesTogether { project: String, containers: [String; 2], host: String, volumes: Vec<String> },
     /// A job for backups has failed, or else is late.
     Backup { job: String, failure: Option<String> },
     /// The last backup of a service is doubtful or gone.
@@ -117,8 +123,11 @@ impl Problem {
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
+            | Self::NoPrimary { project, .. }
+            | Self::TwoPrimaries { project, .. }
             | Self::JobStalled { project, .. }
             | Self::VolumeTwin { project, .. }
+            | Self::CopiesTogether { project, .. }
             | Self::RouteRefused { project, .. }
             | Self::PortClosed { project, .. } => Some(project),
             Self::NoLeader
@@ -195,6 +204,15 @@ impl fmt::Display for Problem {
             Self::Unmeasured { project, service, why } => {
                 write!(f, "{service} of {project} can't scale by its load: {why}")
             }
+            Self::NoPrimary { project, service } => write!(
+                f,
+                "{service} of {project} has no primary: no copy passes the check of x-primary"
+            ),
+            Self::TwoPrimaries { project, service, chosen, other } => write!(
+                f,
+                "{service} of {project} has two primaries, {other} and {chosen}; {chosen} has taken over \
+                 last, and gets the connections"
+            ),
             Self::JobStalled { project, service, why } => {
                 write!(f, "{service} of {project} has had {why}")
             }
@@ -217,6 +235,12 @@ impl fmt::Display for Problem {
             Self::VolumesHeld { volumes, kind } => {
                 write!(f, "the users of volume {volumes} are stopped for its {kind}")
             }
+            Self::CopiesTogether { containers: [one, other], host, volumes, .. } => write!(
+                f,
+                "{one} and {other} both have their data on {host}, and fail together; \
+                 \"portolan volume move {} HOST\" takes one to another host",
+                volumes.join(" ")
+            ),
             Self::VolumeTwin { volume, host, twin_host, .. } => write!(
                 f,
                 "the data of volume {volume} is on {host}, but {twin_host} has another volume with \

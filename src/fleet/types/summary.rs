@@ -63,7 +63,12 @@ impl Trouble {
     /// What is wrong with a container on a host that is up.
     pub fn of(instance: &Instance, report: &Report) -> Option<Self> {
         if report.order != instance.order && instance.wanted != Wanted::Keep {
-            return report.error.clone().filter(|_| !report.lacks_image).map(Self::Error);
+            let is_stale = report.failed_order.is_some_and(|order| order != instance.order);
+            return report
+                .error
+                .clone()
+                .filter(|_| !report.lacks_image && !is_stale)
+                .map(Self::Error);
         }
         match (instance.wanted, report.phase) {
             (Wanted::Keep, phase) if !phase.is_alive() => instance
@@ -97,8 +102,9 @@ impl Summary {
     /// Puts the sentences of these problems into the summary.
     #[must_use]
     pub fn with_problems(self, problems: &[Problem]) -> Self {
-        let warnings =
-            problems.iter().filter(|problem| matches!(problem, Problem::BackupWarning { .. }));
+        let warnings = problems.iter().filter(|problem| {
+            matches!(problem, Problem::BackupWarning { .. } | Problem::CopiesTogether { .. })
+        });
         Self {
             warnings: warnings.map(ToString::to_string).collect(),
             problems: problems.iter().map(ToString::to_string).collect(),
@@ -117,6 +123,7 @@ impl Summary {
             let hosts = vanished.into_iter().map(str::to_owned).collect();
             problems.push(Problem::HostsVanished { hosts });
         }
+        problems.extend(crate::primaries::problems(state).take(PROBLEMS_MAX / 2));
         problems.extend(homes_down(state).take(PROBLEMS_MAX / 4));
         problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
         for (project, progress) in &state.progress {
@@ -150,6 +157,10 @@ impl Summary {
         problems.extend(
             crate::backups::problems(state, state.now).into_iter().map(|(_, problem)| problem),
         );
+        // These are only warnings, so they come last and push no failure out.
+        let projects = state.assignments.keys();
+        problems
+            .extend(projects.flat_map(|project| crate::volumes::copies_together(state, project)));
         problems.truncate(PROBLEMS_MAX);
         (summary, problems)
     }

@@ -30,11 +30,43 @@ pub struct Template {
     pub pre_stop: Vec<Map<String, Value>>,
     /// Whether the host fills in Swarm's placeholders, such as `{{.Node.ID}}`.
     pub has_placeholders: bool,
+    /// Whether the host gives each container the address and a token of `x-store`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_store: bool,
+    /// `x-primary`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary: Option<RoleCommands>,
 }
 
 impl std::fmt::Debug for Template {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Template").field("image", &self.image).finish_non_exhaustive()
+    }
+}
+
+/// The commands of `x-primary`, each a program with its arguments. They run in the container, as its user.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RoleCommands {
+    /// Exits with 0 in the primary.
+    pub test: Vec<String>,
+    /// The time from the start of one test to that of the next.
+    pub interval_ms: u64,
+    /// How long a test may take.
+    pub timeout_ms: u64,
+    /// Makes the primary give up its role. It is empty if there is no such command.
+    pub handover: Vec<String>,
+    /// How long all attempts at that may take.
+    pub handover_timeout_ms: u64,
+}
+
+impl RoleCommands {
+    /// The times that the file may choose. A host applies these bounds too.
+    pub const MILLIS: std::ops::RangeInclusive<u64> = 100..=3_600_000;
+
+    /// One of the times, within [`Self::MILLIS`].
+    pub fn time(millis: u64) -> std::time::Duration {
+        std::time::Duration::from_millis(millis.clamp(*Self::MILLIS.start(), *Self::MILLIS.end()))
     }
 }
 

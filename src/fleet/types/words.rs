@@ -3,7 +3,7 @@
 use netspec::HostPort;
 
 use crate::api::{ContainerView, ProjectView};
-use crate::records::{Health, Phase, RolloutStatus, Version, Wanted};
+use crate::records::{Health, Phase, Role, RolloutStatus, Version, Wanted};
 
 /// What has become of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub enum Fate {
     Failed,
     /// A later version has taken its place.
     Replaced,
+    /// A later version has failed, and only some services have come back to this one.
+    PartlyBack,
     /// Containers are being replaced for it.
     UnderWay,
     /// The project has it.
@@ -27,6 +29,7 @@ impl Fate {
             Self::Paused => "paused",
             Self::Failed => "failed",
             Self::Replaced => "replaced",
+            Self::PartlyBack => "partly back",
             Self::UnderWay => "under way",
             Self::Current => "current",
         }
@@ -34,6 +37,19 @@ impl Fate {
 }
 
 impl ContainerView {
+    /// Its role in a word, if its service has `x-primary`. The last report of a host that is down doesn't count.
+    pub fn role(&self) -> Option<&'static str> {
+        self.report.role.filter(|_| self.is_host_up).map(|role| match role {
+            Role::Primary { .. } => "primary",
+            Role::Replica => "replica",
+        })
+    }
+
+    /// The state with the role, as in `healthy (primary)`.
+    pub fn state_and_role(&self) -> String {
+        self.role().map_or_else(|| self.state(), |role| format!("{} ({role})", self.state()))
+    }
+
     /// The state of a container in a word or two.
     pub fn state(&self) -> String {
         let Self { instance, report, is_host_up, .. } = self;
@@ -119,11 +135,33 @@ impl ProjectView {
             Fate::Failed
         } else if !is_last && !self.is_back(version) {
             Fate::Replaced
+        } else if self.has_services_after(version) {
+            Fate::PartlyBack
         } else if changing().next().is_some() {
             Fate::UnderWay
         } else {
             Fate::Current
         }
+    }
+
+    /// Whether a service has kept a later version. A migration doesn't count, because no rollback changes it.
+    fn has_services_after(&self, version: &Version) -> bool {
+        let later = self.project.history.iter().filter(|other| other.number > version.number);
+        later.flat_map(|other| other.kept.0.keys()).any(|name| !self.project.is_job(name))
+    }
+
+    /// A sentence for each service that has the new version of a release which can't go on.
+    pub fn ahead_of_release(&self) -> Vec<String> {
+        let services = &self.project.services;
+        let blocked =
+            self.progress.blocked.keys().filter_map(|name| services.get(name)?.release_revision());
+        let blocked: Vec<_> = blocked.collect();
+        let ahead = services.iter().filter(|(name, service)| {
+            service.awaits_release()
+                && service.release_revision().is_some_and(|revision| blocked.contains(&revision))
+                && !self.project.is_job(name)
+        });
+        ahead.map(|(name, _)| format!("{name} has the new version already")).collect()
     }
 
     /// Whether the leader has rolled all later versions back.

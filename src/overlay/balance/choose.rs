@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::Ipv6Net;
 
-use super::records::{CopyRecord, CopyState, ServiceRecord};
+use super::records::{CopyRecord, CopyRole, CopyState, ServiceRecord, service_of_replicas};
 use crate::ipv6;
 use crate::kernel::{Copies, Services};
 
@@ -38,6 +38,10 @@ pub(crate) struct ServiceView {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) is_single: bool,
     pub(crate) has_copies: bool,
+    /// Whether one of its copies has a check of its role.
+    pub(crate) has_roles: bool,
+    /// The term of its primary.
+    pub(crate) term: Option<u64>,
     /// The state of the copies that get the connections, unless all hosts with copies are silent.
     pub(crate) best: Option<CopyState>,
     /// The addresses of the copies that get the connections.
@@ -52,6 +56,34 @@ pub(super) fn best<T, R: Ord>(all: &[T], rank: impl Fn(&T) -> R) -> impl Iterato
     all.iter().filter(move |it| Some(rank(it)) == lowest)
 }
 
+impl Candidate<'_> {
+    fn term(&self) -> Option<u64> {
+        self.record.role?.term()
+    }
+}
+
+/// The copies to which a service's own name leads. Copies with and without a check of their role run together
+/// while an update adds or removes it.
+fn for_service<'a>(copies: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
+    let primaries = copies.iter().filter(|copy| copy.term().is_some());
+    if let Some(primary) = primaries.max_by_key(|copy| (copy.term(), copy.host, copy.endpoint)) {
+        return vec![*primary];
+    }
+    let plain: Vec<_> = copies.iter().copied().filter(|copy| copy.record.role.is_none()).collect();
+    best(&plain, |copy| (copy.is_silent, copy.record.state)).copied().collect()
+}
+
+/// The copies for reads. A superseded primary is not among them, because it doesn't follow the new one.
+fn for_replicas<'a>(copies: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
+    let ready = copies.iter().copied().filter(|copy| {
+        copy.record.role == Some(CopyRole::Replica) && copy.record.state == CopyState::Ready
+    });
+    let all: Vec<_> = ready.chain(for_service(copies)).collect();
+    best(&all, |copy| (copy.is_silent, copy.record.role != Some(CopyRole::Replica)))
+        .copied()
+        .collect()
+}
+
 /// Copies that are not ready get connections if no other can: Docker resolves their names too, and the
 /// members of a cluster need each other to get ready. A silent host may only be cut off from its observers,
 /// so it is better than none.
@@ -63,7 +95,7 @@ pub(super) fn choose<'a>(
     let (mut table, mut view) = (Services::new(), View::default());
     let mut by_service = BTreeMap::<_, Vec<_>>::new();
     for copy in copies {
-        by_service.entry(&copy.record.service).or_default().push(copy);
+        by_service.entry(copy.record.service.as_str()).or_default().push(copy);
         if !view.hosts.contains(copy.host) {
             view.hosts.insert(copy.host.to_owned());
         }
@@ -72,17 +104,31 @@ pub(super) fn choose<'a>(
         }
     }
     for (id, service) in services {
-        let copies = by_service.remove(id).unwrap_or_default();
+        let main = service_of_replicas(id);
+        let copies = by_service.get(main.unwrap_or(id)).map_or(&[][..], Vec::as_slice);
+        let chosen = if main.is_some() { for_replicas(copies) } else { for_service(copies) };
+        // Connections for reads outlast a change of the roles.
+        let for_writes = if main.is_some() { &[][..] } else { copies };
+        let term = for_writes.iter().filter_map(Candidate::term).max();
         let ipv6 = prefix.zip(service.address).map(|(prefix, it)| ipv6::address(prefix, it).into());
         let addresses: Vec<_> = service.address.map(IpAddr::V4).into_iter().chain(ipv6).collect();
         for address in &addresses {
             let of_version = |copy: &Candidate<'_>| {
                 copy.record.addresses.iter().copied().find(|it| it.is_ipv4() == address.is_ipv4())
             };
-            let targets =
-                best(&copies, |it| (it.is_silent, it.record.state)).filter_map(of_version);
-            let alive = copies.iter().filter(|it| !it.is_silent).filter_map(of_version);
-            table.insert(*address, Copies { targets: targets.collect(), alive: alive.collect() });
+            let replicas =
+                for_writes.iter().filter(|copy| copy.record.role == Some(CopyRole::Replica));
+            let entry = Copies {
+                targets: chosen.iter().filter_map(of_version).collect(),
+                alive: copies
+                    .iter()
+                    .filter(|copy| !copy.is_silent)
+                    .filter_map(of_version)
+                    .collect(),
+                has_primary: term.is_some(),
+                replicas: replicas.filter_map(of_version).collect(),
+            };
+            table.insert(*address, entry);
         }
         let staying =
             copies.iter().filter(|it| !it.is_silent && it.record.state != CopyState::Leaving);
@@ -92,9 +138,9 @@ pub(super) fn choose<'a>(
             is_single: service.is_single,
             has_copies: !copies.is_empty(),
             best: copies.iter().filter(|copy| !copy.is_silent).map(|copy| copy.record.state).min(),
-            targets: best(&copies, |copy| (copy.is_silent, copy.record.state))
-                .flat_map(|copy| copy.record.addresses.iter().copied())
-                .collect(),
+            has_roles: copies.iter().any(|copy| copy.record.role.is_some()),
+            term,
+            targets: chosen.iter().flat_map(|copy| copy.record.addresses.iter().copied()).collect(),
             staying: staying.map(|copy| copy.endpoint.to_owned()).collect(),
         };
         view.services.insert(id.clone(), seen);
@@ -127,7 +173,10 @@ mod tests {
         ] {
             let records = (0..).zip(copies).map(|(last, (state, is_silent))| {
                 let addresses = vec![address(last).into()];
-                (CopyRecord { service: "web".to_owned(), addresses, state: *state }, *is_silent)
+                (
+                    CopyRecord { service: "web".to_owned(), addresses, state: *state, role: None },
+                    *is_silent,
+                )
             });
             let records: Vec<_> = records.collect();
             let candidates = records.iter().map(|(record, is_silent)| Candidate {
@@ -139,6 +188,70 @@ mod tests {
             let (table, _) = choose(services.iter(), candidates, None);
             let expected = expected.iter().map(|last| address(*last).into()).collect();
             assert_eq!(table[&address(99).into()].targets, expected, "{copies:?}");
+        }
+    }
+
+    /// A copy is a term, `replica`, `starting` (a replica too), `unchecked` or `plain`. `?` marks a silent host.
+    fn record(last: u8, word: &str) -> CopyRecord {
+        let role = match word.trim_end_matches('?') {
+            "plain" => None,
+            "unchecked" => Some(CopyRole::Unchecked),
+            other => Some(other.parse().map_or(CopyRole::Replica, CopyRole::Primary)),
+        };
+        let state = if word == "starting" { Running } else { Ready };
+        CopyRecord {
+            service: "p:replicas".to_owned(),
+            addresses: vec![[10, 0, 0, last].into()],
+            state,
+            role,
+        }
+    }
+
+    #[test]
+    fn writes_go_to_the_latest_primary_and_reads_to_the_others() {
+        let address = |last: u8| IpAddr::from([10, 0, 0, last]);
+        let service = |last: u8| ServiceRecord {
+            address: Some([10, 0, 0, last].into()),
+            ..ServiceRecord::default()
+        };
+        // This name of a service must not be mistaken for the replicas of another one.
+        let id = "p:replicas";
+        let services =
+            BTreeMap::from([(id.to_owned(), service(98)), (crate::replicas_id(id), service(99))]);
+        // The copies that get writes, that get reads, and whose connections are reset. One that is not listed is gone.
+        for (copies, expected) in [
+            ("7 replica replica", ["0", "12", "12"]),
+            ("7 9 replica", ["1", "2", "02"]),
+            ("7 9? 0", ["1", "1", "02"]),
+            ("0 starting replica?", ["0", "0", "12"]),
+            ("replica unchecked", ["", "0", "0"]),
+            ("plain plain replica", ["01", "2", "2"]),
+            ("plain 7", ["1", "1", "02"]),
+        ] {
+            let words = (0..).zip(copies.split(' '));
+            let records: Vec<_> =
+                words.map(|(last, word)| (record(last, word), word.ends_with('?'))).collect();
+            let candidates = records.iter().map(|(record, is_silent)| Candidate {
+                host: "h1",
+                endpoint: "",
+                record,
+                is_silent: *is_silent,
+            });
+            let (table, _) = choose(services.iter(), candidates, None);
+            let those = |holds: &dyn Fn(IpAddr) -> bool| -> String {
+                (0..3)
+                    .filter(|last| holds(address(*last)))
+                    .map(|last| char::from(b'0' + last))
+                    .collect()
+            };
+            let [writes, reads] = [98, 99].map(|last| &table[&address(last)]);
+            let found = [
+                those(&|copy| writes.targets.contains(&copy)),
+                those(&|copy| reads.targets.contains(&copy)),
+                those(&|copy| writes.resets(copy)),
+            ];
+            assert_eq!(found, expected, "{copies}");
+            assert_eq!(those(&|copy| reads.resets(copy)), "", "{copies}");
         }
     }
 }

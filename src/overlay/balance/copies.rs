@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::choose::View;
 use super::forward::PortView;
-use super::records::{Bindings, COPIES, CopyRecord, CopyState, OFFERS, OfferRecord};
+use super::records::{Bindings, COPIES, CopyRecord, CopyRole, CopyState, OFFERS, OfferRecord};
+use super::roles::LocalRole;
 use crate::check::Problem;
 use crate::host::Overlay;
 use crate::journal::{LocalEndpoint, State};
@@ -49,6 +50,8 @@ pub(crate) struct Balancing {
     pub(super) is_listed: watch::Sender<bool>,
     /// The copies as the store has them.
     pub(crate) stored: watch::Sender<LocalCopies>,
+    /// The same for their roles.
+    pub(crate) stored_roles: watch::Sender<BTreeMap<String, LocalRole>>,
     /// The hosts that get no connections.
     pub(crate) silent: watch::Sender<BTreeSet<String>>,
     /// The services of each network with containers here, once the kernel has them.
@@ -69,7 +72,7 @@ impl Balancing {
     }
 }
 
-fn short(id: &str) -> &str {
+pub(super) fn short(id: &str) -> &str {
     id.get(..SHORT_ID_BYTES).unwrap_or(id)
 }
 
@@ -77,22 +80,31 @@ impl State {
     /// The copy that has a connection. Its name tells that already when the container has only just
     /// started, so that no name of a service ever leads to the address of this container.
     pub(crate) fn copy_with(&self, id: &str, endpoint: &LocalEndpoint) -> Option<&LocalCopy> {
+        self.container_with(id, endpoint).map(|(_, copy)| copy)
+    }
+
+    /// The same with the short id of its container.
+    fn container_with(&self, id: &str, endpoint: &LocalEndpoint) -> Option<(&String, &LocalCopy)> {
         if endpoint.names.is_empty() {
-            return self.copies.values().find(|copy| copy.endpoints.contains(id));
+            return self.copies.iter().find(|(_, copy)| copy.endpoints.contains(id));
         }
-        endpoint.names.iter().find_map(|name| self.copies.get(name))
+        endpoint.names.iter().find_map(|name| self.copies.get_key_value(name))
     }
 
     /// The connections of copies, each with its id and its network.
     pub(super) fn copy_records(&self) -> impl Iterator<Item = (&str, u32, CopyRecord)> {
         let reachable = self.endpoints.iter().filter(|(_, it)| is_reachable(self, it));
         reachable.filter_map(|(id, endpoint)| {
-            let copy = self.copy_with(id, endpoint)?;
+            let (container, copy) = self.container_with(id, endpoint)?;
             let state = copy.state.filter(|_| copy.endpoints.contains(id));
             let record = CopyRecord {
                 service: copy.service.clone(),
                 addresses: endpoint.addresses(),
                 state: state.unwrap_or(CopyState::Running),
+                // The role of an earlier run doesn't count.
+                role: self
+                    .role_of(container)
+                    .map(|role| state.map_or(CopyRole::Unchecked, |_| role)),
             };
             Some((id.as_str(), endpoint.network, record))
         })
@@ -153,15 +165,24 @@ impl Overlay {
                 .any(|best| best < own)
         };
         let state = self.inner.state.lock();
-        state.copies.iter().filter(|(_, copy)| has_better(copy)).map(|(id, _)| id.clone()).collect()
+        let others = state
+            .copies
+            .iter()
+            .filter(|(id, _)| state.role_of(id).and_then(CopyRole::term).is_none());
+        others.filter(|(_, copy)| has_better(copy)).map(|(id, _)| id.clone()).collect()
     }
 
     /// Waits until the copies that get no connections differ from these, and returns their short ids. Cancel safe.
     pub async fn passed_over_changed(&self, known: &BTreeSet<String>) -> BTreeSet<String> {
+        self.choice_changed(known, Self::passed_over).await
+    }
+
+    /// Waits until something that follows from the copies and the views differs from `known`.
+    pub(super) async fn choice_changed<T: PartialEq>(&self, known: &T, read: fn(&Self) -> T) -> T {
         let mut views = self.inner.balancing.views.subscribe();
         loop {
             let changed = self.inner.changed.notified();
-            let present = self.passed_over();
+            let present = read(self);
             if present != *known {
                 return present;
             }
@@ -209,13 +230,16 @@ impl Overlay {
                 address,
                 ports: copy.ports.clone(),
                 state: copy.present_state()?,
+                role: state.role_of(id),
                 bindings,
             };
             Some((format!("{OFFERS}{}/{host}", copy.service), offer))
         });
         // An old copy and a new one with other ports may run together, and the better one comes last.
         let mut offers: Vec<_> = offers.collect();
-        offers.sort_by_key(|(_, offer)| std::cmp::Reverse(offer.state));
+        offers.sort_by_key(|(_, offer)| {
+            (offer.role.and_then(CopyRole::term), std::cmp::Reverse(offer.state))
+        });
         copies.chain(offers.into_iter().map(|(key, offer)| (key, Raw::of(&offer)))).collect()
     }
 }

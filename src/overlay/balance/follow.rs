@@ -176,7 +176,10 @@ impl Follower {
                 Err(error) => tracing::debug!(%error, "cannot balance; trying again"),
             }
             if let Err(error) = self.tidy(has_services).await {
-                self.warn(&error, "flows of datagrams may lead to former copies of services");
+                self.warn(
+                    &error,
+                    "connections or flows of datagrams may lead to former copies of services",
+                );
             }
             let wake_at = match failures {
                 0 => self.compare_at,

@@ -3,6 +3,8 @@
 //! Copies publish their ports through Docker. While another host has a better copy than this one, the
 //! kernel forwards the port there. A port that something else uses on this host is never forwarded.
 //! Neither is one that the Engine of either host limits to its default address.
+//!
+//! The ports of a service with roles lead only to its primary, also on the hosts of its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -22,13 +24,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::choose::best;
-use super::copies::LocalCopy;
 use super::records::{
-    Bindings, CopyState, OFFERS, OfferRecord, PORTS, PortRecord, split_service_id,
+    Bindings, CopyRole, CopyState, OFFERS, OfferRecord, PORTS, PortRecord, split_service_id,
 };
 use crate::firewall::{Traffic, find_problems};
 use crate::host::Overlay;
-use crate::kernel::{Forwarder, Forwards, HostPort, Transport};
+use crate::kernel::{Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Transport};
 
 /// How often this host looks whether another program has opened a port that it forwards.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,6 +60,25 @@ pub struct PortReport {
     pub problems: PortProblems,
 }
 
+/// A copy of this host that has ports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct OwnCopy {
+    service: String,
+    /// `None` if it doesn't run.
+    state: Option<CopyState>,
+    /// `None` if it has no check of its role.
+    role: Option<CopyRole>,
+    ports: BTreeSet<HostPort>,
+}
+
+/// Where the ports of this host lead, and why others are not open.
+#[derive(Default)]
+struct Plan {
+    forwards: Forwards,
+    primaries: Primaries,
+    problems: PortProblems,
+}
+
 /// All that decides where the ports of this host lead.
 #[derive(Default)]
 struct Facts<'a> {
@@ -67,7 +87,7 @@ struct Facts<'a> {
     /// The copies on other hosts by service, each with whether its host is silent.
     offers: BTreeMap<&'a str, Vec<(&'a OfferRecord, bool)>>,
     /// The copies of this host that have ports.
-    own: &'a [LocalCopy],
+    own: &'a [OwnCopy],
     /// The ports on which a program of this host listens.
     used: BTreeSet<HostPort>,
     /// Whether this host's Engine limits ports that name no address to a single one.
@@ -78,8 +98,8 @@ struct Facts<'a> {
 type LastFree = BTreeMap<HostPort, Instant>;
 
 impl Facts<'_> {
-    fn plan(&self, last_free: &mut LastFree, now: Instant) -> (Forwards, PortProblems) {
-        let (mut forwards, mut problems) = (Forwards::new(), PortProblems::new());
+    fn plan(&self, last_free: &mut LastFree, now: Instant) -> Plan {
+        let Plan { mut forwards, mut primaries, mut problems } = Plan::default();
         let mut owners = BTreeMap::new();
         for copy in self.own.iter().filter(|copy| copy.state.is_some()) {
             owners.extend(copy.ports.iter().map(|port| (*port, copy.service.as_str())));
@@ -93,7 +113,7 @@ impl Facts<'_> {
             if owner == service && (state.is_some() || !self.used.contains(&port)) {
                 last_free.insert(port, now);
             }
-            let has_copy = own.count() > 0;
+            let has_copy = own.clone().count() > 0;
             let patience = if has_copy { START_MAX } else { Duration::ZERO };
             let why = if owner != service {
                 let (project, name) = split_service_id(owner);
@@ -106,14 +126,48 @@ impl Facts<'_> {
                      address; name an address in the file, such as 127.0.0.1 or 0.0.0.0"
                 )
             } else {
-                forwards.insert(port, self.targets(service, port, state));
+                let primary = self.primary(service, port);
+                let plain =
+                    own.filter(|copy| copy.role.is_none()).filter_map(|copy| copy.state).min();
+                let hosts = match primary {
+                    None => self.targets(service, port, plain),
+                    Some(PrimaryAt::Host(host)) => [host].into(),
+                    Some(PrimaryAt::Here | PrimaryAt::Nowhere(_)) => BTreeSet::new(),
+                };
+                forwards.insert(port, hosts);
+                primaries.extend(primary.map(|at| (port, at)));
                 continue;
             };
             let of_service = problems.entry(service.to_owned()).or_default();
             of_service.extend((of_service.len() < PROBLEMS_MAX).then_some(why));
         }
         last_free.retain(|port, _| forwards.contains_key(port));
-        (forwards, problems)
+        Plan { forwards, primaries, problems }
+    }
+
+    /// `None` if the port leads to copies without a check of their role.
+    fn primary(&self, service: &str, port: HostPort) -> Option<PrimaryAt> {
+        let own =
+            self.own.iter().filter(|copy| copy.service == service && copy.ports.contains(&port));
+        let running = own.clone().filter(|copy| copy.state.is_some());
+        let own_term = running.clone().filter_map(|copy| copy.role?.term()).max();
+        let offers = || self.offers_of(service, port).map(|(offer, _)| *offer);
+        let term = |offer: &OfferRecord| offer.role.and_then(CopyRole::term);
+        let latest =
+            offers().filter(|offer| term(offer) > own_term).max_by_key(|offer| term(offer));
+        let has_plain = running.clone().any(|copy| copy.role.is_none())
+            || offers().any(|offer| offer.role.is_none());
+        let has_roles = own.clone().any(|copy| copy.role.is_some())
+            || offers().any(|offer| offer.role.is_some());
+        match latest {
+            Some(offer) if self.may_forward(offer, port) => Some(PrimaryAt::Host(offer.address)),
+            None if own_term.is_some() => Some(PrimaryAt::Here),
+            None if has_plain || !has_roles => None,
+            _ => {
+                let replicas = offers().filter(|offer| offer.role == Some(CopyRole::Replica));
+                Some(PrimaryAt::Nowhere(replicas.map(|offer| offer.address).collect()))
+            }
+        }
     }
 
     fn offers_of(
@@ -138,8 +192,9 @@ impl Facts<'_> {
 
     /// The hosts with the best copies, unless the `own` copy is as good.
     fn targets(&self, service: &str, port: HostPort, own: Option<CopyState>) -> BTreeSet<Ipv4Addr> {
-        let offers =
-            self.offers_of(service, port).filter(|(offer, _)| self.may_forward(offer, port));
+        let offers = self
+            .offers_of(service, port)
+            .filter(|(offer, _)| offer.role.is_none() && self.may_forward(offer, port));
         let ranked: Vec<_> =
             offers.map(|(it, is_silent)| ((*is_silent, it.state), it.address)).collect();
         let better =
@@ -226,13 +281,19 @@ impl Overlay {
         }
     }
 
-    fn copies_with_ports(&self) -> Vec<LocalCopy> {
+    fn copies_with_ports(&self) -> Vec<OwnCopy> {
         let state = self.inner.state.lock();
-        let copies = state.copies.values().filter(|copy| !copy.ports.is_empty());
-        copies.map(|copy| LocalCopy { state: copy.present_state(), ..copy.clone() }).collect()
+        let copies = state.copies.iter().filter(|(_, copy)| !copy.ports.is_empty());
+        let copies = copies.map(|(id, copy)| OwnCopy {
+            service: copy.service.clone(),
+            state: copy.present_state(),
+            role: state.role_of(id),
+            ports: copy.ports.clone(),
+        });
+        copies.collect()
     }
 
-    async fn own_ports_changed(&self, known: &[LocalCopy]) {
+    async fn own_ports_changed(&self, known: &[OwnCopy]) {
         loop {
             let changed = self.inner.changed.notified();
             if self.copies_with_ports() != known {
@@ -245,10 +306,13 @@ impl Overlay {
 
 impl Ports {
     /// Returns when the next round is due if nothing changes.
-    async fn round(&mut self, own: &[LocalCopy]) -> Option<Instant> {
+    async fn round(&mut self, own: &[OwnCopy]) -> Option<Instant> {
         let (host, balancing) = (self.overlay.host(), &self.overlay.inner.balancing);
         let mut wanted: Vec<_> = self.wanted.records().iter().collect();
-        wanted.retain(|(_, it)| it.value.host.as_ref().is_none_or(|chosen| chosen == host));
+        wanted.retain(|(id, stored)| {
+            stored.value.host.as_ref().is_none_or(|chosen| chosen == host)
+                || own.iter().any(|copy| copy.service == **id && copy.role.is_some())
+        });
         wanted.sort_by_key(|(_, stored)| stored.version());
         if wanted.is_empty() && own.is_empty() {
             self.offers = None;
@@ -277,8 +341,8 @@ impl Ports {
         if must_look {
             facts.used = spawn_blocking(used_ports).await.unwrap_or_default();
         }
-        let forwards;
-        (forwards, view.report.problems) = facts.plan(&mut self.last_free, time::now());
+        let Plan { forwards, primaries, problems } = facts.plan(&mut self.last_free, time::now());
+        view.report.problems = problems;
         let checked = facts.wanted.iter().map(|(id, own)| ((*id).to_owned(), own.ports.clone()));
         view.report.checked = checked.collect();
         let is_thorough = time::now() >= self.compare_at;
@@ -290,8 +354,9 @@ impl Ports {
             to_other_hosts: forwards.values().any(|hosts| !hosts.is_empty()),
         };
         let forwarder = Arc::clone(&self.forwarder);
-        let kept = spawn_blocking(move || forwarder.lock().keep(&forwards, is_thorough)).await;
-        let error = kept.unwrap_or_else(|error| Err(error.into())).err();
+        let kept =
+            spawn_blocking(move || forwarder.lock().keep(&forwards, &primaries, is_thorough));
+        let error = kept.await.unwrap_or_else(|error| Err(error.into())).err();
         if let Some(why) = error.as_ref().map(|it| format!("ports can't be forwarded: {it}")) {
             if self.last_problem.is_new(&why) {
                 tracing::warn!(why, "published ports are open only where their copies run");
@@ -323,17 +388,18 @@ mod tests {
 
     const PORT: HostPort = HostPort(Transport::Tcp, 80);
 
-    fn copy(service: &str, state: Option<CopyState>) -> LocalCopy {
-        LocalCopy {
-            service: service.to_owned(),
-            state,
-            ports: [PORT].into(),
-            ..LocalCopy::default()
-        }
+    fn copy(service: &str, state: Option<CopyState>) -> OwnCopy {
+        OwnCopy { service: service.to_owned(), state, ports: [PORT].into(), ..OwnCopy::default() }
     }
 
     fn offer(bindings: Bindings) -> OfferRecord {
-        OfferRecord { address: [10, 0, 0, 2].into(), ports: [PORT].into(), state: Ready, bindings }
+        OfferRecord {
+            address: [10, 0, 0, 2].into(),
+            ports: [PORT].into(),
+            state: Ready,
+            role: None,
+            bindings,
+        }
     }
 
     #[test]
@@ -351,7 +417,7 @@ mod tests {
                 has_default_address,
                 ..Facts::default()
             };
-            let (_, problems) = facts.plan(&mut LastFree::new(), time::now());
+            let Plan { problems, .. } = facts.plan(&mut LastFree::new(), time::now());
             assert_eq!(problems.is_empty(), is_forwarded, "{offer:?}");
             assert_eq!(
                 facts.targets("shop:web", PORT, Some(Leaving)).len(),
@@ -361,7 +427,7 @@ mod tests {
     }
 
     /// Plans for a service with a ready copy on another host. Returns the number of targets, or the problem.
-    fn outcome(own: &[LocalCopy], is_used: bool, last_free: &mut LastFree, now: Instant) -> String {
+    fn outcome(own: &[OwnCopy], is_used: bool, last_free: &mut LastFree, now: Instant) -> String {
         let wanted = PortRecord { ports: [PORT].into(), host: None };
         let offer = offer(Bindings::default());
         let facts = Facts {
@@ -371,7 +437,7 @@ mod tests {
             used: is_used.then_some(PORT).into_iter().collect(),
             has_default_address: false,
         };
-        let (forwards, problems) = facts.plan(last_free, now);
+        let Plan { forwards, problems, .. } = facts.plan(last_free, now);
         let targets = forwards.values().map(|hosts| hosts.len().to_string());
         targets.chain(problems.into_values().flatten()).collect()
     }
@@ -406,5 +472,32 @@ mod tests {
         assert_eq!(outcome(&own, false, &mut last_free, now), "1");
         assert_eq!(outcome(&own, true, &mut last_free, now + LOOK_INTERVAL), "1");
         assert!(outcome(&own, true, &mut last_free, now + START_MAX * 2).contains("in use"));
+    }
+
+    #[test]
+    fn a_port_leads_to_the_latest_primary_or_nowhere() {
+        use CopyRole::{Primary, Replica, Unchecked};
+        let other = Ipv4Addr::new(10, 0, 0, 2);
+        for (state, here, there, expected) in [
+            (Some(Ready), Replica, Some(Primary(0)), Some(PrimaryAt::Host(other))),
+            (Some(Ready), Primary(5), Some(Primary(7)), Some(PrimaryAt::Host(other))),
+            (Some(Running), Primary(9), Some(Primary(7)), Some(PrimaryAt::Here)),
+            (None, Primary(9), Some(Primary(7)), Some(PrimaryAt::Host(other))),
+            (Some(Ready), Unchecked, Some(Replica), Some(PrimaryAt::Nowhere([other].into()))),
+            (Some(Ready), Replica, None, None),
+        ] {
+            let wanted = PortRecord { ports: [PORT].into(), host: None };
+            let offer = OfferRecord { role: there, ..offer(Bindings::default()) };
+            let facts = Facts {
+                wanted: vec![("shop:db", &wanted)],
+                offers: [("shop:db", vec![(&offer, false)])].into(),
+                own: &[OwnCopy { role: Some(here), ..copy("shop:db", state) }],
+                ..Facts::default()
+            };
+            let plan = facts.plan(&mut LastFree::new(), time::now());
+            assert_eq!(plan.primaries.get(&PORT), expected.as_ref(), "{here:?} {there:?}");
+            let is_forwarded = matches!(expected, None | Some(PrimaryAt::Host(_)));
+            assert_eq!(plan.forwards[&PORT].contains(&other), is_forwarded, "{here:?} {there:?}");
+        }
     }
 }

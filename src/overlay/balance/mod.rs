@@ -4,7 +4,8 @@
 //! host stores the state of its own copies under its lease (`copies`, `records`). A host follows both for
 //! the networks in which it has containers (`follow`), chooses the copies that get new connections
 //! (`choose`), and writes them into its kernel. `names` answers with a service's address only when the
-//! kernel has it. `forward` does the same for published ports, whose targets are hosts.
+//! kernel has it. `forward` does the same for published ports, whose targets are hosts. If copies have
+//! `roles`, only the primary gets connections.
 //!
 //! The client's host balances, so no host depends on a third one, and the copy sees the client's address.
 //! Without the store or the agent, the kernel goes on with what it has. Start reading at `follow`.
@@ -15,6 +16,7 @@ mod copies;
 mod follow;
 mod forward;
 mod records;
+mod roles;
 
 pub use allocate::{WantedService, WantedServices};
 pub(crate) use choose::{ServiceView, View};
@@ -23,4 +25,6 @@ pub use copies::LocalCopy;
 pub use forward::{PortProblems, PortReport};
 pub use records::Bindings;
 pub(crate) use records::service_of_owner;
+pub use records::{CopyRole, replicas_id};
 pub use records::{CopyState, PortRecord, service_id, split_service_id};
+pub use roles::{LocalRole, NextTerm};

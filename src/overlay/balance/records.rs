@@ -29,6 +29,19 @@ pub(crate) fn service_of_owner(owner: &str) -> Option<&str> {
     owner.strip_prefix(OWNER)
 }
 
+/// What the id of a service's replicas ends with. No name of a service has a colon.
+const REPLICAS: &str = ":replicas";
+
+/// The id under which the replicas of the service with this id have an address and names.
+pub fn replicas_id(service: &str) -> String {
+    format!("{service}{REPLICAS}")
+}
+
+/// The reverse of [`replicas_id`].
+pub(super) fn service_of_replicas(id: &str) -> Option<&str> {
+    id.strip_suffix(REPLICAS).filter(|service| service.contains(':'))
+}
+
 /// A service in one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -63,12 +76,38 @@ pub enum CopyState {
     Leaving,
 }
 
+/// The result of the check of a copy's role.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyRole {
+    /// There is no result yet.
+    #[default]
+    Unchecked,
+    /// The check fails.
+    Replica,
+    /// The check passes. The copy with the highest of these terms gets the connections.
+    Primary(u64),
+}
+
+impl CopyRole {
+    /// The term, if this is a primary.
+    pub fn term(self) -> Option<u64> {
+        match self {
+            Self::Primary(term) => Some(term),
+            Self::Unchecked | Self::Replica => None,
+        }
+    }
+}
+
 /// A copy in one network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CopyRecord {
     pub(super) service: String,
     pub(super) addresses: Vec<IpAddr>,
     pub(super) state: CopyState,
+    /// `None` if it has no check of its role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) role: Option<CopyRole>,
 }
 
 /// A copy that publishes ports on its host.
@@ -78,6 +117,9 @@ pub(super) struct OfferRecord {
     pub(super) address: Ipv4Addr,
     pub(super) ports: BTreeSet<HostPort>,
     pub(super) state: CopyState,
+    /// `None` if it has no check of its role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) role: Option<CopyRole>,
     #[serde(default, skip_serializing_if = "Bindings::is_usual")]
     pub(super) bindings: Bindings,
 }

@@ -23,6 +23,7 @@ use super::balancer_table::{Services, edit};
 use super::entries::{destination, has_ipv6, route_to};
 use super::netlink::{Change, Netlink};
 use super::networks::Kernel;
+use super::reset::{Prompter, cut};
 use super::settings::Settings;
 
 /// Marks the routes of services.
@@ -96,6 +97,7 @@ impl Balancer {
             let has_only_gained =
                 present.as_ref().and_then(|it| it.get(address)).is_some_and(|it| {
                     !it.targets.is_empty()
+                        && it.has_primary == now.has_primary
                         && it.targets.is_subset(&now.targets)
                         && it.alive.is_subset(&now.alive)
                 });
@@ -107,12 +109,20 @@ impl Balancer {
     }
 
     /// Lets the flows choose anew that lead to a former target: those of datagrams, and the TCP
-    /// connections that wait for the first answer of a dead copy.
+    /// connections that wait for the first answer of a dead copy. Resets those to a former primary.
     pub(crate) async fn release_flows(&mut self) -> io::Result<()> {
         let unsettled = std::mem::take(&mut self.unsettled);
         let Some((services, _)) = self.present.clone().filter(|_| !unsettled.is_empty()) else {
             return Ok(());
         };
+        let with_roles = services.iter().filter(|(address, copies)| {
+            unsettled.contains(address) && (copies.has_primary || !copies.replicas.is_empty())
+        });
+        let with_roles = with_roles.map(|(address, copies)| (*address, copies.clone())).collect();
+        let reset = self.reset_connections(with_roles).await;
+        if reset.is_err() {
+            self.unsettled.clone_from(&unsettled); // the next call tries again
+        }
         let is_stale = move |flow: &Flow| {
             let copies = services.get(&flow.destination);
             copies.filter(|_| unsettled.contains(&flow.destination)).is_some_and(|copies| {
@@ -120,7 +130,24 @@ impl Balancer {
                 !copies.targets.contains(&flow.receiver) && (flow.protocol != TCP || is_waiting)
             })
         };
-        self.with_netfilter(|kernel| forget_flows(kernel, is_stale)).await
+        self.with_netfilter(|kernel| forget_flows(kernel, is_stale)).await.and(reset)
+    }
+
+    async fn reset_connections(&self, services: Services) -> io::Result<()> {
+        if services.is_empty() {
+            return Ok(());
+        }
+        let prompter = self.namespace.run(Prompter::open).await;
+        self.with_netfilter(move |kernel| {
+            let open = cut(kernel, |flow| {
+                services.get(&flow.destination).is_some_and(|copies| copies.resets(flow.receiver))
+            })?;
+            // The former primary would keep its ends, and the locks of their transactions.
+            let servers = open.iter().map(|tracked| tracked.server);
+            prompter?.prompt(open.iter().map(|tracked| tracked.client).chain(servers));
+            Ok(())
+        })
+        .await
     }
 
     /// Makes the next call of [`Self::keep`] write everything anew if another program has changed it.

@@ -34,6 +34,17 @@ pub(crate) struct Copies {
     pub(crate) targets: BTreeSet<IpAddr>,
     /// All that can still answer.
     pub(crate) alive: BTreeSet<IpAddr>,
+    /// Whether the target is a primary, so that no other copy may keep a connection.
+    pub(crate) has_primary: bool,
+    /// Those that may keep none even while there is no primary.
+    pub(crate) replicas: BTreeSet<IpAddr>,
+}
+
+impl Copies {
+    /// Whether the open connections to this copy are reset.
+    pub(crate) fn resets(&self, copy: IpAddr) -> bool {
+        self.replicas.contains(&copy) || self.has_primary && !self.targets.contains(&copy)
+    }
 }
 
 /// The services of a network, by their addresses.
@@ -174,7 +185,7 @@ fn differing(one: &Services, other: &Services) -> BTreeSet<Element> {
     elements
 }
 
-fn octets(address: IpAddr) -> Vec<u8> {
+pub(super) fn octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.octets().into(),
         IpAddr::V6(address) => address.octets().into(),

@@ -55,7 +55,7 @@ fn service(version: usize) -> IpAddr {
 fn leading_to(servers: &[&Server]) -> Services {
     let of_version = |version| {
         let targets: BTreeSet<_> = servers.iter().map(|it| it.addresses[version]).collect();
-        (service(version), Copies { alive: targets.clone(), targets })
+        (service(version), Copies { alive: targets.clone(), targets, ..Copies::default() })
     };
     [0, 1].map(of_version).into()
 }
@@ -155,4 +155,39 @@ async fn what_another_program_removes_comes_back() {
     balancer.compare().await.unwrap();
     balancer.keep(leading_to(&[&near])).await.unwrap();
     connect(&client.namespace, service(0)).await.unwrap();
+}
+
+/// Waits for an answer, and expects a reset.
+pub(super) fn assert_reset(mut stream: TcpStream) {
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let outcome = stream.read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(outcome, Err(ErrorKind::ConnectionReset), "{stream:?}");
+}
+
+#[tokio::test]
+async fn a_new_primary_resets_only_the_connections_through_the_service() {
+    let Some((_hosts, [client, near, far], mut balancer)) = setting().await else { return };
+    let mut promote = async |server: &Server| {
+        let mut services = leading_to(&[server]);
+        for copies in services.values_mut() {
+            copies.has_primary = true;
+        }
+        balancer.keep(services).await.unwrap();
+        balancer.release_flows().await.unwrap();
+    };
+    for version in [0, 1] {
+        promote(&far).await;
+        let waiting = connect(&client.namespace, service(version)).await.unwrap();
+        let served = far.accept().0;
+        let mut direct = connect(&client.namespace, far.addresses[version]).await.unwrap();
+        promote(&near).await;
+        assert_reset(waiting);
+        assert_reset(served);
+        direct.write_all(b"?").unwrap();
+        far.accept().0.read_exact(&mut [0]).unwrap();
+    }
+    let waiting = connect(&client.namespace, service(0)).await.unwrap();
+    super::tests::run(&near.namespace, "ip -4 address flush scope global").await;
+    promote(&far).await;
+    assert_reset(waiting);
 }

@@ -24,7 +24,7 @@
 //! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
 //! other hosts. `filter` keeps the packets of strangers out of the tunnel. `balancer` leads the addresses of
 //! services to their copies, and `ports` leads ports of this host to other hosts. `encryption` leads both kinds of
-//! traffic through WireGuard.
+//! traffic through WireGuard. `reset` ends the connections to a former primary.
 
 mod attach;
 mod balancer;
@@ -48,6 +48,7 @@ mod ports;
 mod ports_tests;
 mod remove;
 mod repair;
+mod reset;
 mod resize;
 mod settings;
 #[cfg(test)]
@@ -62,7 +63,7 @@ pub(super) use encryption::Encryption;
 pub(super) use filter::{CHECK_NUMBER, PROBE_NUMBER};
 pub(super) use links::VXLAN_PORT;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
-pub(super) use ports::{Forwarder, Forwards};
+pub(super) use ports::{Forwarder, Forwards, Primaries, PrimaryAt};
 pub use ports::{HostPort, Transport};
 pub use remove::remove_networks;
 pub(super) use resize::ContainerEnd;

@@ -6,24 +6,28 @@
 //!
 //! Docker makes iptables drop what the host forwards, and no other table can overrule that. So the
 //! connections get a mark, which a rule of the module `firewall` accepts.
+//!
+//! Docker opens the ports of a replica too. What can't be forwarded to the primary is led to port 0, on which
+//! nothing can listen, so that the kernel refuses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use base::netlink::{Connection, Subsystem};
 use base::nftables::Step::{
     Address, Differs, Equals, Goto, HasMark, IsBetween, IsForHost, Load, LoadPart, Mark,
-    Masquerade, Meta, Translate,
+    Masquerade, Meta, Redirect, Translate,
 };
 use base::nftables::{
-    Chain, Field, Flow, Hook, IPV4, Part, Side, Step, Table, TableWriter, forget_flows, has_table,
-    remove_table,
+    Chain, Field, Flow, Hook, IPV4, IPV6, Part, Side, Step, Table, TableWriter, forget_flows,
+    has_table, remove_table,
 };
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 pub use netspec::{HostPort, Transport};
 
+use super::reset::{Prompter, abort_local, cut};
 use crate::firewall::FORWARDED_PORTS;
 
 const TABLE: &CStr = c"portolan-ports";
@@ -33,6 +37,7 @@ pub(super) const FORWARDED: u32 = 0x2000;
 const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
 /// The first byte of the destination, which is 127 on loopback.
 const DESTINATION_NETWORK: Field = Field::new(PayloadBase::NetworkHeader, 16, 1);
+const IPV6_LOOPBACK: [u8; 16] = Ipv6Addr::LOCALHOST.octets();
 
 fn protocol_number(transport: Transport) -> &'static [u8] {
     match transport {
@@ -44,6 +49,33 @@ fn protocol_number(transport: Transport) -> &'static [u8] {
 /// The hosts to which each port leads. A port without any is left to Docker.
 pub(crate) type Forwards = BTreeMap<HostPort, BTreeSet<Ipv4Addr>>;
 
+/// Where the primary of a port's service is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum PrimaryAt {
+    Here,
+    Host(Ipv4Addr),
+    /// There is none that the port may lead to. These other hosts are known to have a replica.
+    Nowhere(BTreeSet<Ipv4Addr>),
+}
+
+/// The ports that lead only to a primary.
+pub(crate) type Primaries = BTreeMap<HostPort, PrimaryAt>;
+
+impl PrimaryAt {
+    fn is_stale(&self, flow: &Flow) -> bool {
+        let is_forwarded = flow.mark & FORWARDED != 0;
+        match self {
+            Self::Here => is_forwarded || !flow.is_answered,
+            Self::Host(host) => flow.receiver != *host,
+            Self::Nowhere(replicas) => {
+                !is_forwarded
+                    || !flow.is_answered
+                    || replicas.iter().any(|host| flow.receiver == *host)
+            }
+        }
+    }
+}
+
 /// The forwarded ports in the kernel. They stay there when this value is dropped. All methods block, and
 /// concern the network namespace of their thread.
 #[derive(Default)]
@@ -51,12 +83,19 @@ pub(crate) struct Forwarder {
     writer: TableWriter,
     /// `None` until the first call.
     present: Option<Forwards>,
+    primaries: Primaries,
 }
 
 impl Forwarder {
     /// Makes the kernel forward these ports. `is_thorough` also looks for what other programs have changed.
-    pub(crate) fn keep(&mut self, wanted: &Forwards, is_thorough: bool) -> io::Result<()> {
-        if self.present.as_ref() == Some(wanted) && (!is_thorough || wanted.is_empty()) {
+    pub(crate) fn keep(
+        &mut self,
+        wanted: &Forwards,
+        primaries: &Primaries,
+        is_thorough: bool,
+    ) -> io::Result<()> {
+        let is_same = self.present.as_ref() == Some(wanted) && self.primaries == *primaries;
+        if is_same && (!is_thorough || wanted.is_empty()) {
             return Ok(());
         }
         let present = self.present.take().unwrap_or_default();
@@ -64,12 +103,17 @@ impl Forwarder {
             self.writer = TableWriter::default();
             remove_forwards()?;
         } else {
-            self.writer.keep(&table(wanted))?;
+            self.writer.keep(&table(wanted, refusals(primaries)?))?;
             if is_thorough || present.is_empty() {
                 FORWARDED_PORTS.keep()?;
             }
         }
         release_flows(&present, wanted)?;
+        let before = std::mem::replace(&mut self.primaries, primaries.clone());
+        if let Err(error) = reset_connections(&before, primaries) {
+            tracing::warn!(%error, "cannot reset the connections to a former primary");
+            self.primaries.clear(); // the next call tries again
+        }
         self.present = Some(wanted.clone());
         Ok(())
     }
@@ -92,8 +136,8 @@ fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
     if changed.is_empty() {
         return Ok(());
     }
-    let own = nix::ifaddrs::getifaddrs()?.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
-    let own: BTreeSet<_> = own.filter(|it| !it.is_loopback()).map(IpAddr::V4).collect();
+    let mut own = own_addresses()?;
+    own.retain(is_forwardable);
     let is_stale = |flow: &Flow| {
         let port = HostPort(Transport::Udp, flow.port);
         let is_right = match now.get(&port).filter(|hosts| !hosts.is_empty()) {
@@ -107,11 +151,88 @@ fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
     forget_flows(&mut Connection::open(Subsystem::Netfilter)?, is_stale)
 }
 
-fn table(forwards: &Forwards) -> Table {
+fn own_addresses() -> io::Result<BTreeSet<IpAddr>> {
+    let all = nix::ifaddrs::getifaddrs()?.filter_map(|interface| {
+        let address = interface.address?;
+        let ipv4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+        ipv4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
+    });
+    Ok(all.collect())
+}
+
+fn is_forwardable(address: &IpAddr) -> bool {
+    address.is_ipv4() && !address.is_loopback()
+}
+
+/// Resets the connections to ports whose primary has changed.
+fn reset_connections(before: &Primaries, now: &Primaries) -> io::Result<()> {
+    let changed: Vec<_> = now.iter().filter(|(port, at)| before.get(port) != Some(at)).collect();
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let own = own_addresses()?;
+    let open = cut(&mut Connection::open(Subsystem::Netfilter)?, |flow| {
+        (own.contains(&flow.destination) || flow.destination.is_loopback())
+            && changed.iter().any(|(HostPort(transport, port), at)| {
+                *port == flow.port
+                    && [flow.protocol] == protocol_number(*transport)
+                    && at.is_stale(flow)
+            })
+    })?;
+    let aborted = abort_local(&open);
+    Prompter::open()?.prompt(open.iter().map(|tracked| tracked.client));
+    aborted
+}
+
+fn is_to_ports(transport: Transport, first: u16, last: u16) -> [Step<'static>; 4] {
+    [
+        Meta(MetaKeys::L4Proto),
+        Equals(protocol_number(transport)),
+        Load(DESTINATION_PORT),
+        IsBetween(first, last),
+    ]
+}
+
+/// The rules that keep connections away from a replica on this host.
+fn refusals(primaries: &Primaries) -> io::Result<Vec<Vec<Step<'static>>>> {
+    let mut rules = Vec::new();
+    if primaries.is_empty() {
+        return Ok(rules);
+    }
+    let all = own_addresses()?;
+    let own = all.iter().copied().find(is_forwardable);
+    // The kernel doesn't deliver another host's packet to `::1`.
+    let own_ipv6 = all.iter().copied().find(|address| match address {
+        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
+        IpAddr::V4(_) => false,
+    });
+    let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(&[IPV4.number])];
+    let is_ipv6 = [Meta(MetaKeys::Nfproto), Equals(&[IPV6.number])];
+    let is_loopback = [&is_ipv4[..], &[Load(DESTINATION_NETWORK), Equals(&[127])]].concat();
+    let is_ipv6_loopback =
+        [&is_ipv6[..], &[Load(IPV6.address(Side::Destination)), Equals(&IPV6_LOOPBACK)]].concat();
+    for (HostPort(transport, port), at) in
+        primaries.iter().filter(|(_, at)| **at != PrimaryAt::Here)
+    {
+        let is_to_port = is_to_ports(*transport, *port, *port);
+        let mut refuse = |condition: &[Step<'static>], address: IpAddr| {
+            rules.push([condition, &is_to_port, &[IsForHost, Redirect(address, 0)]].concat());
+        };
+        refuse(&is_loopback, Ipv4Addr::LOCALHOST.into());
+        refuse(&is_ipv6_loopback, Ipv6Addr::LOCALHOST.into());
+        refuse(&is_ipv6, own_ipv6.unwrap_or(Ipv6Addr::LOCALHOST.into()));
+        if let (PrimaryAt::Nowhere(_), Some(own)) = (at, own) {
+            refuse(&is_ipv4, own);
+        }
+    }
+    Ok(rules)
+}
+
+fn table(forwards: &Forwards, refusals: Vec<Vec<Step<'static>>>) -> Table {
     let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(&[IPV4.number])];
     // The kernel sends no packet from a loopback address to another host.
     let entrance = [Load(DESTINATION_NETWORK), Differs(&[127]), IsForHost, Goto(PORTS)];
-    let entrance = vec![[&is_ipv4[..], &entrance].concat()];
+    let entrance = [refusals, vec![[&is_ipv4[..], &entrance].concat()]].concat();
     let all: Vec<_> = forwards.iter().collect();
     let ranges = all.chunk_by(|(one, its), (next, hosts)| {
         (one.0, one.1.checked_add(1), its) == (next.0, Some(next.1), hosts)
@@ -119,12 +240,7 @@ fn table(forwards: &Forwards) -> Table {
     let mut rules = Vec::<Vec<Step<'static>>>::new();
     for range in ranges {
         let ((HostPort(transport, first), hosts), last) = (range[0], range[range.len() - 1].0.1);
-        let is_to_port = [
-            Meta(MetaKeys::L4Proto),
-            Equals(protocol_number(*transport)),
-            Load(DESTINATION_PORT),
-            IsBetween(*first, last),
-        ];
+        let is_to_port = is_to_ports(*transport, *first, last);
         // Of n hosts, the first gets one in n connections, and the second one in n - 1 of the rest.
         for (share, host) in (1..).zip(hosts).collect::<Vec<_>>().into_iter().rev() {
             let is_chosen = [LoadPart(0, Part::Random(share)), Equals(&[0; 4])];

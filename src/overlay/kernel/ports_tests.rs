@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::balancer_tests::{LIMIT, PORT, connect};
+use super::balancer_tests::{LIMIT, PORT, assert_reset, connect};
 use super::tests::{address, new_namespace, path, run, two_hosts};
-use super::{Forwarder, Forwards, HostPort, Transport};
+use super::{Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Transport};
 
 /// The address of the first host for the client.
 const ENTRANCE: [u8; 4] = [198, 51, 100, 1];
@@ -47,7 +47,9 @@ async fn forward_behind(iptables: &str) {
         let hosts: BTreeSet<_> = is_forwarded.then(|| address(2)).into_iter().collect();
         let ports = [Transport::Tcp, Transport::Udp].map(|it| (HostPort(it, PORT), hosts.clone()));
         let forwarder = Arc::clone(&forwarder);
-        host.run(move || forwarder.lock().keep(&ports.into(), false)).await.unwrap();
+        host.run(move || forwarder.lock().keep(&ports.into(), &Primaries::new(), false))
+            .await
+            .unwrap();
         for from in [&client, host] {
             let outcome = connect(from, entrance).await.map(drop).map_err(|error| error.kind());
             assert_eq!(
@@ -62,8 +64,36 @@ async fn forward_behind(iptables: &str) {
         receiver.send_to(b"!", receiver.recv_from(&mut [0]).unwrap().1).unwrap();
         assert_eq!(sender.recv_from(&mut [0]).unwrap().1.ip(), entrance);
     }
-    host.run(move || forwarder.lock().keep(&Forwards::new(), false)).await.unwrap();
+    host.run(move || forwarder.lock().keep(&Forwards::new(), &Primaries::new(), false))
+        .await
+        .unwrap();
     let program = iptables.to_owned();
     let rules = host.run(move || Command::new(program).args(["-S", "FORWARD"]).output()).await;
     assert_eq!(String::from_utf8_lossy(&rules.unwrap().stdout), "-P FORWARD DROP\n");
+}
+
+#[tokio::test]
+async fn a_port_never_leads_to_the_replica_that_has_bound_it() {
+    let Some([home, other]) = two_hosts().await else { return };
+    let host = &home.namespace;
+    run(host, "ip link set lo up").await;
+    let listen = || TcpListener::bind(("0.0.0.0", PORT));
+    let _listeners = [host.run(listen).await.unwrap(), other.namespace.run(listen).await.unwrap()];
+    let lead = async |hosts: BTreeSet<_>, at: PrimaryAt| {
+        let port = HostPort(Transport::Tcp, PORT);
+        let keep =
+            move || Forwarder::default().keep(&[(port, hosts)].into(), &[(port, at)].into(), false);
+        host.run(keep).await.unwrap();
+    };
+    let entrance = IpAddr::from(address(1));
+    lead([address(2)].into(), PrimaryAt::Host(address(2))).await;
+    let waiting = connect(host, entrance).await.unwrap();
+    let refusal = connect(host, [127, 0, 0, 1].into()).await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+    lead([].into(), PrimaryAt::Nowhere([address(2)].into())).await;
+    assert_reset(waiting);
+    let refusal = connect(&other.namespace, entrance).await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+    lead([].into(), PrimaryAt::Here).await;
+    connect(&other.namespace, entrance).await.unwrap();
 }

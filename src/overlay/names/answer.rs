@@ -28,7 +28,8 @@ pub(super) enum Rank {
 /// The services whose addresses stand for their copies under this name.
 pub(super) fn balanced<'a>(view: &'a View, name: &str) -> Vec<(&'a String, &'a ServiceView)> {
     let all = view.services.iter();
-    all.filter(|(_, it)| !it.addresses.is_empty() && it.names.contains(name)).collect()
+    all.filter(|(_, it)| (it.has_roles || !it.addresses.is_empty()) && it.names.contains(name))
+        .collect()
 }
 
 /// The only copy of a service gets its own address, because programs such as Kafka listen on the address
@@ -39,6 +40,10 @@ pub(super) fn answer(
     asker: &Holder,
     holders: &[Holder],
 ) -> Option<(Rank, Vec<IpAddr>)> {
+    // Without an address for the service, its name must still not lead to a copy with the wrong role.
+    if let Some((_, service)) = services.iter().find(|(_, service)| service.addresses.is_empty()) {
+        return Some((Rank::Good, service.targets.iter().copied().collect()));
+    }
     let of_services = services.iter().map(|(id, service)| match service {
         ServiceView { is_single: true, .. } if asker.service.as_ref() == Some(id) => {
             (Rank::Good, &asker.addresses)

@@ -156,7 +156,7 @@ impl Overlay {
         let view = self.services_in(network.number).await;
         if let Some((id, _)) = view.services.iter().find(|(_, it)| it.addresses.contains(&address))
         {
-            return Some(format!("{}.{}", split_service_id(id).1, network.name));
+            return Some(format!("{}.{}", split_service_id(id).1.replace(':', "-"), network.name));
         }
         let name = match self.own_endpoint(network.number, address) {
             // Docker's resolver knows a container that is not described yet.

@@ -42,7 +42,7 @@ impl Overlay {
             "NetworkDriver.CreateEndpoint" => self.create_endpoint(body).await,
             "NetworkDriver.DeleteEndpoint" => self.delete_endpoint(body).await,
             "NetworkDriver.Join" => self.join(body).await,
-            "NetworkDriver.Leave" => self.leave(body),
+            "NetworkDriver.Leave" => self.leave(body).await,
             "NetworkDriver.EndpointOperInfo" => Ok(json!({"Value": {}})),
             "NetworkDriver.ProgramExternalConnectivity"
             | "NetworkDriver.RevokeExternalConnectivity"

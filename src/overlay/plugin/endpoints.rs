@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::{Outcome, optional, parse};
+use super::hosts_file;
 use crate::host::{Overlay, kernel_endpoint};
 use crate::journal::{LocalEndpoint, without_links};
 use crate::layout::Layout;
@@ -126,10 +127,10 @@ impl Overlay {
         let sandbox = without_links(&request.sandbox);
         self.prepare(sandbox.clone()).await;
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
-        let _lock = self.inner.kernel_lock.lock().await;
+        let lock = self.inner.kernel_lock.lock().await;
         let found = self.change(|state| {
             let endpoint = state.endpoints.get_mut(&request.endpoint)?;
-            endpoint.sandbox = Some(sandbox);
+            endpoint.sandbox = Some(sandbox.clone());
             let endpoint = endpoint.clone();
             Some((state.network(endpoint.network)?.options(), endpoint))
         })?;
@@ -141,6 +142,7 @@ impl Overlay {
             (Some(_), Some(prefix)) => routes(prefix),
             _ => json!([]),
         };
+        let address = endpoint.address;
         let endpoint = kernel_endpoint(&request.endpoint, &endpoint);
         let connected = self.inner.kernel.connect(network, &endpoint).await;
         let interface =
@@ -150,6 +152,8 @@ impl Overlay {
             let limited = self.inner.kernel.limit_mtu(network.number, &endpoint.id, mtu).await;
             limited.map_err(|error| format!("cannot set Docker's default MTU {mtu}: {error}"))?;
         }
+        drop(lock);
+        hosts_file::edit(sandbox, address, hosts_file::with_line).await;
         Ok(json!({
             "InterfaceName": {"SrcName": interface, "DstPrefix": options.interface_prefix()},
             "StaticRoutes": routes,
@@ -159,13 +163,15 @@ impl Overlay {
     }
 
     /// Withdraws the names of a container. Its interface stays, because the Engine still needs it.
-    pub(super) fn leave(&self, body: &[u8]) -> Outcome {
+    pub(super) async fn leave(&self, body: &[u8]) -> Outcome {
         let request: EndpointRequest = parse(body)?;
-        self.note(|state| {
-            if let Some(endpoint) = state.endpoints.get_mut(&request.endpoint) {
-                endpoint.sandbox = None;
-            }
+        let left = self.note(|state| {
+            let endpoint = state.endpoints.get_mut(&request.endpoint)?;
+            Some((endpoint.sandbox.take()?, endpoint.address))
         });
+        if let Some((sandbox, address)) = left {
+            hosts_file::edit(sandbox, address, hosts_file::without_line).await;
+        }
         Ok(json!({}))
     }
 }

@@ -7,6 +7,7 @@
 mod calls;
 mod endpoints;
 mod handshake;
+mod hosts_file;
 mod networks;
 mod pools;
 mod removal;

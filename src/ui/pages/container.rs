@@ -43,6 +43,7 @@ fn state(it: &ContainerView) -> Cell {
     let restarts =
         it.is_host_up && matches!(Trouble::of(&it.instance, &it.report), Some(Trouble::Restarting));
     Cell::badge(tone, if restarts { "restarting".to_owned() } else { it.state() })
+        .note(it.role().unwrap_or_default())
 }
 
 /// The name, the state, the processor and the memory.

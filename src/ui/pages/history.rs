@@ -31,7 +31,7 @@ pub(super) async fn add(
             Fate::Current => Tone::Good,
             Fate::UnderWay => Tone::Busy,
             Fate::Replaced => Tone::Off,
-            Fate::Paused | Fate::Failed => Tone::Warn,
+            Fate::PartlyBack | Fate::Paused | Fate::Failed => Tone::Warn,
         };
         let restores = version.restores.map(|number| format!("back to version {number}"));
         vec![
@@ -41,7 +41,7 @@ pub(super) async fn add(
             Cell::new(ago(version.at)),
             Cell::tags(version.changes.keys()),
             Cell::actions(
-                (fate == Fate::Replaced)
+                matches!(fate, Fate::Replaced | Fate::PartlyBack)
                     .then(|| rollback(&view.name, version.number))
                     .into_iter()
                     .collect(),

@@ -14,6 +14,7 @@ const NOTICES_MAX: usize = 12;
 /// Something to know about a project. Each text is one of its records.
 enum Remark<'a> {
     DeploymentFailed(String),
+    Ahead(String),
     Error(&'a str),
     HostError { host: &'a str, why: &'a str },
     Unplaced { container: &'a str, why: &'a str },
@@ -28,7 +29,7 @@ enum Remark<'a> {
 impl Remark<'_> {
     fn notice(self) -> Notice {
         let (tone, text) = match self {
-            Self::DeploymentFailed(sentence) => (Tone::Warn, sentence),
+            Self::DeploymentFailed(sentence) | Self::Ahead(sentence) => (Tone::Warn, sentence),
             Self::Error(why) => (Tone::Bad, why.to_owned()),
             Self::HostError { host, why } => (Tone::Bad, format!("on {host}: {why}")),
             Self::Unplaced { container, why } => {
@@ -55,13 +56,16 @@ impl Remark<'_> {
 }
 
 /// The first notices, those of failing containers first.
-pub(super) fn of_project(ProjectOverview { view, listing, .. }: &ProjectOverview) -> Vec<Notice> {
+pub(super) fn of_project(
+    ProjectOverview { view, listing, primary_problems, .. }: &ProjectOverview,
+) -> Vec<Notice> {
     let failing = listing.rows.iter().filter_map(|row| {
         let link =
             Link::new("Open the container", container::link(&view.name, &row.container.name));
         Some(Notice { link: Some(link), ..container::trouble(&row.container)? })
     });
-    let others = remarks(view).into_iter().map(Remark::notice);
+    let of_primaries = primary_problems.values().map(|why| Remark::Error(why));
+    let others = of_primaries.chain(remarks(view)).map(Remark::notice);
     let mut all: Vec<_> = failing.take(NOTICES_MAX / 2).chain(others).collect();
     let more = all.len().saturating_sub(NOTICES_MAX);
     all.truncate(NOTICES_MAX);
@@ -82,6 +86,11 @@ fn remarks(view: &ProjectView) -> Vec<Remark<'_>> {
         progress.unplaced.iter().map(|(container, why)| Remark::Unplaced { container, why }),
     );
     all.extend(progress.blocked.iter().map(|(service, why)| Remark::Blocked { service, why }));
+    all.extend(view.ahead_of_release().into_iter().map(Remark::Ahead));
+    // The sentence of the deployment has these at its end, which may be cut off.
+    let failed = project.history.last().filter(|version| version.failure.is_some());
+    let kept = failed.into_iter().flat_map(|version| &version.kept.0);
+    all.extend(kept.map(|(service, why)| Remark::Ahead(format!("{service} {why}"))));
     all.extend(progress.stuck.iter().map(|(name, why)| Remark::Stuck { name, why }));
     all.extend(
         progress.unmeasured.iter().map(|(service, why)| Remark::Unmeasured { service, why }),

@@ -94,7 +94,10 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         .push(Link::new("Restart", url("restart", &[("project", name), ("service", service)])));
     let mut versions = overview.view.project.history.iter();
     if let Some(earlier) = versions
-        .rfind(|version| overview.view.fate(version) == Fate::Replaced && !version.has_failed())
+        .rfind(|version| {
+            matches!(overview.view.fate(version), Fate::Replaced | Fate::PartlyBack)
+                && !version.has_failed()
+        })
         .filter(|_| service.is_empty())
     {
         page.actions.push(history::rollback(name, earlier.number));
@@ -196,6 +199,9 @@ fn service_row(overview: &ProjectOverview, name: &String, service: &Service) -> 
     let state = match condition(&line(overview, name)) {
         _ if tally.failing == 0 && progress.unplaced_services.contains(name) => {
             Cell::badge(Tone::Bad, "lacks a place")
+        }
+        (Tone::Good, _) if overview.primary_problems.contains_key(name) => {
+            Cell::badge(Tone::Bad, "needs one primary")
         }
         (Tone::Off, _) if service.goal == Goal::Stopped => Cell::badge(Tone::Off, "stopped"),
         (Tone::Off, _) if service.cron.is_some() => Cell::badge(Tone::Off, "scheduled")

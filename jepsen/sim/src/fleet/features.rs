@@ -12,14 +12,16 @@ pub(super) struct Features {
     pub moves: bool,
     /// A service writes to a path of the home host, and in the end another machine takes that host's name.
     pub home: bool,
+    /// Each copy of a service has its own volume.
+    pub copies: bool,
 }
 
 /// The seeds that end in 4 take turns with these. Autoscaling is the rarest, because it takes the longest.
 const COMBINATIONS: [Features; 4] = [
-    Features { autoscaling: false, jobs: true, moves: true, home: false },
-    Features { autoscaling: true, jobs: true, moves: false, home: false },
-    Features { autoscaling: false, jobs: false, moves: true, home: false },
-    Features { autoscaling: true, jobs: true, moves: true, home: false },
+    Features { autoscaling: false, jobs: true, moves: true, home: false, copies: false },
+    Features { autoscaling: true, jobs: true, moves: false, home: false, copies: false },
+    Features { autoscaling: false, jobs: false, moves: true, home: false, copies: false },
+    Features { autoscaling: true, jobs: true, moves: true, home: false, copies: false },
 ];
 
 impl Features {
@@ -27,7 +29,7 @@ impl Features {
     pub(super) fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
             4 => Some(COMBINATIONS[(seed / 10 % 4) as usize]),
-            9 => Some(Self { home: seed % 20 == 9, ..Self::default() }),
+            9 => Some(Self { home: seed % 20 == 9, copies: seed % 40 < 20, ..Self::default() }),
             _ => None,
         }
     }

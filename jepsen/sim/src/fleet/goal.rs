@@ -38,7 +38,11 @@ impl Goal<'_> {
                     runs += 1;
                     (runs > JOB_CONTAINERS_MAX).then_some("is one run too many")
                 } else {
-                    self.problem(host, (&container, &program), missing.remove(&container.instance))
+                    self.problem(
+                        host,
+                        (&container, &program),
+                        missing.remove(&container.instance).as_ref(),
+                    )
                 };
                 if let Some(problem) = problem {
                     let Container { instance, report, .. } = container;
@@ -50,7 +54,7 @@ impl Goal<'_> {
     }
 
     /// The containers that must exist, by name.
-    fn containers(&self, engines: &Engines) -> BTreeMap<String, &Program> {
+    fn containers(&self, engines: &Engines) -> BTreeMap<String, Program> {
         let mut all = BTreeMap::new();
         let Some(release) = self.release else { return all };
         for (&service, program) in &release.programs {
@@ -58,7 +62,9 @@ impl Goal<'_> {
                 Some(allowed) => count(engines, service).clamp(*allowed.start(), *allowed.end()),
                 None => release.copies(service),
             };
-            all.extend((1..=copies).map(|number| (copy_name(service, number), program)));
+            all.extend(
+                (1..=copies).map(|number| (copy_name(service, number), program.of_copy(number))),
+            );
         }
         all
     }
@@ -93,9 +99,14 @@ impl Goal<'_> {
 
     /// Old data stays until an operator removes it, so it doesn't count. An unfinished copy does.
     fn of_volumes(&self, engines: &Engines) -> Option<String> {
-        let (mut found, old) = (Vec::new(), format!("{VOLUME}.old-"));
+        let mut found = Vec::new();
+        // The volumes of copies stay when their service shrinks.
+        let may_stay = |name: &str| {
+            name.contains(".old-")
+                || self.release.is_some() && name.starts_with(super::copies::STEM)
+        };
         for (host, engine) in engines {
-            let names = engine.volumes().into_iter().filter(|name| !name.starts_with(&old));
+            let names = engine.volumes().into_iter().filter(|name| !may_stay(name));
             found.extend(names.map(|name| (host.as_str(), name)));
         }
         let is_right = match (self.release, found.as_slice()) {

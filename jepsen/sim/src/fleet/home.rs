@@ -58,6 +58,7 @@ impl HomeLoss {
         let machine = if host == HOME { SUCCESSOR } else { host };
         self.record.lock().new_home = Some((time::now(), machine.to_owned()));
         operator.send(Change::Home(host.clone())).await;
+        super::copies::refill(&operator.admin).await;
     }
 }
 

@@ -5,10 +5,11 @@
 //! The `oracle` shares no code with the scheduler. It judges what the Engines have run, and which writes the
 //! store has applied. Start reading at `scenario`.
 //!
-//! Some seeds have further `features`. Each of `autoscaling`, `home`, `jobs` and `moves` has what drives its feature,
+//! Some seeds have further `features`. Each of `autoscaling`, `copies`, `home`, `jobs` and `moves` has what drives its feature,
 //! and the oracle's rules for it. After the faults, such a seed fails unless its features work.
 
 mod autoscaling;
+mod copies;
 mod faults;
 mod features;
 mod goal;

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep};
 
 use super::features::Features;
-use super::project::{MIGRATION, PROJECT, Release, WEB, services};
+use super::project::{MIGRATION, PROJECT, RING, Release, WEB, services};
 use super::record::{Rerun, SharedRecord};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -61,8 +61,10 @@ impl Operator {
             1..4 => self.up(&some).await,
             4..6 => {
                 self.wanted.web_copies = self.rng.random_range(0..=6);
-                let counts = [(WEB.to_owned(), self.wanted.web_copies)];
-                self.send(Change::Scale(counts.into())).await;
+                let scaled = self.services.iter().filter(|name| [WEB, RING].contains(name));
+                let counts =
+                    scaled.map(|name| ((*name).to_owned(), self.wanted.copies(name))).collect();
+                self.send(Change::Scale(counts)).await;
             }
             6 => self.send(Change::Restart(some.into_iter().map(str::to_owned).collect())).await,
             7 => {

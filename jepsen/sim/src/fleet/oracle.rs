@@ -6,7 +6,7 @@ use fleet_types::Condition;
 use host::simulated::Run;
 use tokio::time::Instant;
 
-use super::project::{DATABASE, DEPENDENCIES, JOB, MIGRATION, Release, SINGLETON, VOLUME};
+use super::project::{DATABASE, DEPENDENCIES, JOB, MIGRATION, RING, Release, SINGLETON, VOLUME};
 use super::record::Record;
 
 pub(super) struct Oracle<'a> {
@@ -23,6 +23,7 @@ impl Oracle<'_> {
             self.record.refused_plan.clone(),
             self.run_away_from_home(),
             self.split_data(),
+            self.copy_without_its_data(),
             self.overlap(SINGLETON),
             self.overlap(DATABASE),
             self.repeated_migration(),
@@ -64,7 +65,7 @@ impl Oracle<'_> {
     /// A named volume lasts until `down -v`, and an anonymous one until `down`.
     fn split_data(&self) -> Option<String> {
         let mut first_users = BTreeMap::new();
-        for run in self.runs {
+        for run in self.runs.iter().filter(|run| run.program.name != RING) {
             for (volume, data) in &run.data {
                 let release = self.release(run);
                 let life = if volume == VOLUME { release.purges } else { release.downs };

@@ -33,6 +33,8 @@ pub(super) const AUTOSCALED: &str = "api";
 pub(super) const JOB: &str = "report";
 /// A service that writes to a path of the project.
 pub(super) const FILES: &str = "files";
+/// A service whose copies have their own volumes.
+pub(super) const RING: &str = "ring";
 /// The host on which the operator gives the commands.
 pub(super) const HOME: &str = "h1";
 
@@ -84,6 +86,7 @@ impl Release {
         match (service, self.autoscale) {
             (WEB, _) => self.web_copies,
             (AUTOSCALED, Some(rule)) => rule.min,
+            (RING, _) => self.web_copies.min(4),
             (JOB, _) => 0,
             _ => 1,
         }
@@ -102,7 +105,7 @@ impl Release {
             }
             if name == FILES {
                 service.placement.home = Some("mounts ./files".to_owned());
-            } else if self.programs.contains_key(FILES) && name != WEB {
+            } else if self.programs.contains_key(FILES) && name != WEB && name != RING {
                 // Other data, and the container of the migration, must outlast the home host.
                 let (attribute, value) = (Attribute::Hostname, HOME.to_owned());
                 service.placement.constraints.push(Constraint {
@@ -133,6 +136,7 @@ pub(super) fn services(features: Features) -> Vec<&'static str> {
         features.autoscaling.then_some(AUTOSCALED),
         features.jobs.then_some(JOB),
         features.home.then_some(FILES),
+        features.copies.then_some(RING),
     ];
     BASIC_SERVICES.into_iter().chain(optional.into_iter().flatten()).collect()
 }
@@ -145,7 +149,11 @@ fn first_program(name: &str, rng: &mut StdRng) -> Program {
         _ => None,
     };
     let mut millis = |most: u64| Duration::from_millis(rng.random_range(1..=most));
-    let has_volume = [DATABASE, BACKUP].contains(&name);
+    let volume = match name {
+        DATABASE | BACKUP => Some(VOLUME.to_owned()),
+        RING => Some(super::copies::pattern().0),
+        _ => None,
+    };
     Program {
         name: name.to_owned(),
         version: 0,
@@ -154,7 +162,7 @@ fn first_program(name: &str, rng: &mut StdRng) -> Program {
         exits_after: longest_run.map(&mut millis),
         stops_after: millis(if name == SINGLETON { 2_000 } else { 600 }),
         restart: if longest_run.is_some() { Restart::Never } else { Restart::Always },
-        volumes: has_volume.then(|| VOLUME.to_owned()).into_iter().collect(),
+        volumes: volume.into_iter().collect(),
         anonymous: (name == CACHE).then(|| "/cache".to_owned()).into_iter().collect(),
     }
 }

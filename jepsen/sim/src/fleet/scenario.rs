@@ -23,7 +23,7 @@ use super::moves::Mover;
 use super::operator::Operator;
 use super::oracle::Oracle;
 use super::processes::{self, Engines, Host};
-use super::project::{HOME, JOB, MIGRATION, PROJECT};
+use super::project::{HOME, JOB, MIGRATION, PROJECT, RING};
 use super::record::{SharedRecord, note_stored_ends};
 use super::tunnels::Tunnels;
 use super::{jobs, wall_clock};
@@ -76,6 +76,7 @@ pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis
     let oracle = Oracle { runs: &runs, record: &record, began };
     let exercised = [
         ("copies_scaled_down", u64::from(scenario.copies_scaled_down)),
+        ("runs_with_own_volumes", oracle.of(RING).count() as u64),
         ("homes_replaced", u64::from(lost.is_some())),
         ("job_runs", oracle.of(JOB).count() as u64),
         ("volume_moves", oracle.moves() as u64),

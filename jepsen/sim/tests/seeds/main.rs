@@ -43,7 +43,7 @@ fn seeds_1_to_10_pass_with_jobs_moves_and_a_lost_home() {
 
 #[test]
 fn seeds_11_to_20_pass_with_autoscaling_and_jobs() {
-    check_seeds(11..=20, &["copies_scaled_down", "job_runs"]);
+    check_seeds(11..=20, &["copies_scaled_down", "job_runs", "runs_with_own_volumes"]);
 }
 
 #[test]

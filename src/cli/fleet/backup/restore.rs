@@ -161,6 +161,7 @@ fn describe(step: &RestoreStep, folder: Option<&str>) -> Vec<String> {
         host.name
     )];
     for (part, bytes) in &saved.parts {
+        let part = &part.volume_of(step.copy).map_or_else(|| part.clone(), Part::Volume);
         let what = inside.as_ref().map_or_else(
             || format!("{part} ({})", size(*bytes)),
             |inside| format!("{inside} in {part}"),

@@ -32,6 +32,9 @@ pub(crate) struct Rm {
     /// Also start its services on other hosts, with the data of their last backups. This shows their ages first, and asks.
     #[arg(long)]
     restore: bool,
+    /// Also start its copies with x-per-copy on other hosts, empty, so that they fill from the other copies. Without this, it asks.
+    #[arg(long)]
+    refill: bool,
     /// Do not ask.
     #[arg(long, alias = "y")]
     yes: bool,
@@ -48,7 +51,7 @@ impl Rm {
         let api = &self.target.open()?;
         if !self.restore {
             hand_over(api, name, self.yes, console).await?;
-            return remove(api, name, false, console).await;
+            return remove(api, name, self, console).await;
         }
         let fleet = Fleet::new(api.clone(), false);
         let mut hosts = fleet.hosts().await?.hosts.into_iter();
@@ -66,8 +69,7 @@ impl Rm {
             ));
         }
         agree_to_removal(api, &host, self.yes, console).await?;
-        remove(api, name, true, console).await?;
-        recover(api, None, console).await
+        remove(api, name, self, console).await
     }
 }
 
@@ -89,7 +91,8 @@ pub async fn remove_all_but(api: &Api, id: &str) -> Result<()> {
     Ok(())
 }
 
-async fn remove(api: &Api, name: &str, restores: bool, console: &mut Console<'_>) -> Result<u8> {
+async fn remove(api: &Api, name: &str, flags: &Rm, console: &mut Console<'_>) -> Result<u8> {
+    let restores = flags.restore;
     let projects = Fleet::new(api.clone(), false).projects().await.unwrap_or_default();
     let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
     let host: Host = answer.context("Error removing the host")?.json()?;
@@ -97,7 +100,7 @@ async fn remove(api: &Api, name: &str, restores: bool, console: &mut Console<'_>
         "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
         host.shown()
     ))?;
-    for view in projects {
+    for view in &projects {
         let mut services = BTreeSet::new();
         for container in view.containers.iter().filter(|container| container.host == host.name) {
             services.insert(container.instance.service.as_str());
@@ -150,5 +153,7 @@ async fn remove(api: &Api, name: &str, restores: bool, console: &mut Console<'_>
                 .print(format_args!("{} has no identity, and has to join again.", other.shown()))?;
         }
     }
-    Ok(DONE)
+    let code = if restores { recover(api, None, console).await? } else { DONE };
+    let answer = (flags.refill || flags.yes).then_some(flags.refill);
+    Ok(crate::volume::offer_refills(api, &projects, &host.name, answer, console).await?.max(code))
 }

@@ -231,7 +231,10 @@ async fn follow_drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> R
                     .stuck
                     .get(container)
                     .or(view.progress.blocked.get(&instance.service));
-                is_moving |= why.is_none();
+                is_moving |= why.is_none() || instance.is_handing_over(report);
+                stuck.extend(
+                    report.is_primary().then(|| format!("{container} is still the primary.")),
+                );
                 stuck.extend(why.map(|why| format!("{container} can't move: {why}")));
                 here.insert(container.clone());
             } else if left.contains(container) {

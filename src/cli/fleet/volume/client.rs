@@ -38,6 +38,11 @@ impl Client {
         Ok(Self { fleet: Arc::new(Fleet::new(api.clone(), target.is_remote()?)), api })
     }
 
+    /// For a command that reads and writes no file.
+    pub(super) fn of(api: &Api) -> Self {
+        Self { fleet: Arc::new(Fleet::new(api.clone(), false)), api: api.clone() }
+    }
+
     pub(super) fn host(&self, host: &str) -> Remote {
         Remote::new(Arc::<Fleet>::clone(&self.fleet), host)
     }

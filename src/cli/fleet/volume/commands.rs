@@ -5,6 +5,7 @@ use cli_base::console::{Console, DONE};
 
 use super::backup::Backup;
 use super::inventory::{Forget, Ls, Rm};
+use super::refill::Refill;
 use super::relocate::{Cancel, Move};
 use super::restore::Restore;
 
@@ -15,6 +16,7 @@ pub(crate) enum Volume {
     Forget(Forget),
     Ls(Ls),
     Move(Move),
+    Refill(Refill),
     Restore(Restore),
     Rm(Rm),
 }
@@ -25,6 +27,7 @@ impl Volume {
             Self::Ls(Ls { args, .. }) => (args, 0),
             Self::Cancel(Cancel { args, .. })
             | Self::Forget(Forget { args, .. })
+            | Self::Refill(Refill { args, .. })
             | Self::Rm(Rm { args, .. }) => (args, 1),
             Self::Backup(Backup { args, .. }) | Self::Restore(Restore { args, .. }) => (args, 2),
             Self::Move(Move { args, .. }) => (args, args.len().max(2)),
@@ -33,6 +36,7 @@ impl Volume {
             (Self::Ls(it), []) => it.run(console).await?,
             (Self::Cancel(it), [name]) => it.run(name, console).await?,
             (Self::Forget(it), [name]) => it.run(name, console).await?,
+            (Self::Refill(it), [name]) => it.run(name, console).await?,
             (Self::Rm(it), [name]) => it.run(name, console).await?,
             (Self::Backup(it), [name, file]) => Box::pin(it.run(name, file, console)).await?,
             (Self::Restore(it), [name, file]) => Box::pin(it.run(name, file, console)).await?,

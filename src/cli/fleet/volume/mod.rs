@@ -9,10 +9,12 @@ mod client;
 mod commands;
 mod decompress;
 mod inventory;
+mod refill;
 mod relocate;
 mod restore;
 
 pub(super) use client::await_start;
 pub(super) use commands::Volume;
 pub(super) use inventory::confirm;
+pub(super) use refill::offer_refills;
 pub use relocate::move_volumes;

@@ -8,7 +8,8 @@ use base::model::{Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
 use base::time;
 use client::{Batch, Client, Raw, Record as _, Stored};
 use fleet_types::api::{
-    Accepted, Action, Change, Decision, FleetView, HostChange, HostView, Manner, ProjectView,
+    Accepted, Action, Change, Decision, Deployment, FleetView, HostChange, HostView, Manner,
+    ProjectView,
 };
 use fleet_types::confinement::ambiguous_volume;
 use fleet_types::ingress::CLAIMS;
@@ -20,8 +21,8 @@ use planner::commands::{
     Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
     rollback_effects, route_changes,
 };
-use planner::dry_run;
 use planner::transfers::{add_other_projects, relocation};
+use planner::{check_feasible, dry_run, may_be_infeasible};
 
 use super::error::{AdminError, refuse};
 use super::views;
@@ -145,6 +146,7 @@ impl Admin {
     pub async fn fleet(&self) -> Result<FleetView> {
         let snapshot = self.read(|key| !key.starts_with(keys::STATUS)).await?;
         let mut view = views::fleet(&snapshot.state, &self.name);
+        view.knows_replication &= self.client.supports(base::model::Feature::ReplicatingServices);
         if let Some(directory) = &self.networks {
             let all = directory.networks().await?;
             view.networks =
@@ -214,7 +216,15 @@ impl Admin {
         manner: Manner,
         is_confined: bool,
     ) -> BoxFuture<'a, Result<Accepted>> {
-        Box::pin(self.attempt(name, change, manner, is_confined))
+        Box::pin(async move {
+            let outcome = Box::pin(self.attempt(name, change, manner, is_confined)).await;
+            if let (Err(AdminError::NotFound(_)), Change::Down { volumes: true, .. }, false) =
+                (&outcome, change, manner.is_dry_run)
+            {
+                crate::project_store::remove_left_keys(&self.client, name).await?;
+            }
+            outcome
+        })
     }
 
     async fn attempt(
@@ -263,13 +273,9 @@ impl Admin {
                     templates(&changed.project, |name, _| deployment.services.contains_key(name));
                 accepted.decisions =
                     self.review_networks(&state, name, &mut changed.project).await?;
-                // The networks of Docker Compose have the same names, so the leader creates ours later.
-                let is_due = !is_dry_run && deployment.take_over.is_none();
-                if let Some(directory) = self.networks.as_ref().filter(|_| is_due) {
-                    let preferences =
-                        networks::preferences(&deployment.networks, &state.hosts, None);
-                    networks::create(directory, &self.name, &deployment.networks, &preferences)
-                        .await?;
+                self.check_feasible((&state, &records), name, change, &changed.project).await?;
+                if !is_dry_run {
+                    self.create_networks(&state, deployment).await?;
                 }
             }
             if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
@@ -290,6 +296,37 @@ impl Admin {
             }
         }
         refuse(format!("others change project {name} at the same time; try again"))
+    }
+
+    /// Refuses an update that can't be finished. `after` is the project that the change has made.
+    async fn check_feasible(
+        &self,
+        (state, records): (&State, &BTreeMap<String, Stored<Raw>>),
+        name: &str,
+        change: &Change,
+        after: &Project,
+    ) -> Result<()> {
+        let (Change::Up(deployment), Some(before)) = (change, state.projects.get(name)) else {
+            return Ok(());
+        };
+        if !may_be_infeasible(before, after, deployment) {
+            return Ok(());
+        }
+        // The containers of other projects take room too.
+        let mut whole = self.state().await?;
+        let blob =
+            |id: &str| Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone());
+        assume_brought_home(&mut whole, name, change, blob);
+        Ok(check_feasible(whole, name, after, deployment)?)
+    }
+
+    async fn create_networks(&self, state: &State, deployment: &Deployment) -> Result<()> {
+        // The networks of Docker Compose have the same names, so the leader creates ours later.
+        if let Some(directory) = self.networks.as_ref().filter(|_| deployment.take_over.is_none()) {
+            let preferences = networks::preferences(&deployment.networks, &state.hosts, None);
+            networks::create(directory, &self.name, &deployment.networks, &preferences).await?;
+        }
+        Ok(())
     }
 
     fn first_record(&self, state: &State, name: &str, change: &Change) -> Project {

@@ -39,6 +39,11 @@ pub(super) enum Cause<'a> {
         version: u64,
         why: &'a str,
     },
+    PrimaryChanged {
+        project: &'a str,
+        service: &'a str,
+        container: &'a str,
+    },
     OutOfMemory {
         container: &'a str,
         host: &'a str,
@@ -93,6 +98,9 @@ impl fmt::Display for Cause<'_> {
                 f,
                 "{container} on {host} has run out of memory, and the kernel has killed a process"
             ),
+            Self::PrimaryChanged { project, service, container } => {
+                write!(f, "{container} is the new primary of {service} of {project}")
+            }
             Self::ServiceUnplaced { service } => write!(f, "{service} has no place"),
             Self::TooFewCopies { project, service, working, wanted, why } => {
                 write!(f, "{service} of {project} has {working} of {wanted} copies: {why}")

@@ -118,7 +118,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     links(facts.datacenters, &mut search);
     disks(facts.state, &mut search);
     keyspaces::search(facts.server_nodes, &mut search);
-    services::search(facts.state, &mut search);
+    services::search(facts.state, facts.now, &mut search);
     for (name, problem) in ingress::endings(facts.state, facts.now) {
         let subject = Subject { name, ..Subject::of(Kind::CertificateEnding) };
         search.add(subject, BRIEFLY, &Cause::Problem(Problem::Ingress(problem)));

@@ -55,8 +55,14 @@ pub enum Kind {
     /// ZooKeeper's tree refuses writes.
     #[serde(rename = "zookeeper_full")]
     ZooKeeperFull,
+    /// No copy of a service is its primary. `x-primary` needs servers that all know the kinds for primaries.
+    NoPrimary,
+    /// Several copies are.
+    TwoPrimaries,
     /// A service lacks copies that work.
     TooFewCopies,
+    /// Another copy has just become the primary.
+    PrimaryChanged,
     /// A container exits again and again.
     CrashLoop,
     /// The kernel has killed a process of a container.
@@ -107,7 +113,7 @@ pub struct Subject {
     pub service: String,
     /// The host.
     pub host: String,
-    /// The folder of a disk, the host name of a certificate, another datacenter, or the number of a version.
+    /// The folder of a disk, the host name of a certificate, another datacenter, a new primary, or the number of a version.
     pub name: String,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fleet_types::outcome::{DeploymentState, LastDeployment};
 use fleet_types::{
     Goal, Health, Instance, Phase, Problem, Project, Report, Service, Standing, State, Trouble,
-    Wanted,
+    Wanted, primary_problem,
 };
 
 use super::cause::Cause;
@@ -15,6 +15,12 @@ use super::records::{Kind, Subject};
 
 /// How long a service lacks a copy before its alert. The copies of a lost host are replaced sooner.
 const COPIES_HOLD: Duration = Duration::from_secs(5);
+/// How long a service has no primary or two before its alert. A planned handover is shorter.
+const PRIMARY_HOLD: Duration = Duration::from_secs(10);
+/// The same for a service whose copies are all starting, or that has never had a primary.
+const ELECTION_HOLD: Duration = Duration::from_mins(2);
+/// For how long the alert of a new primary is open, in seconds. That outlasts the pause after many alerts.
+const NEWS_SECONDS: u64 = 60;
 /// So many restarts in a row are a crash loop.
 const RESTARTS_MAX: u32 = 3;
 
@@ -72,7 +78,7 @@ struct Review<'a> {
     copies: &'a [Placed<'a>],
 }
 
-pub(super) fn search(state: &State, search: &mut Search<'_>) {
+pub(super) fn search(state: &State, now: u64, search: &mut Search<'_>) {
     let absent = Report::default();
     for (project, record) in state.projects.iter().filter(|(_, record)| !record.is_ending) {
         failed_update(project, record, search);
@@ -84,6 +90,10 @@ pub(super) fn search(state: &State, search: &mut Search<'_>) {
             let (review, is_job) =
                 (Review { state, project, name, service, copies }, jobs.contains(name.as_str()));
             review.crashes(search);
+            if service.primary.is_some() {
+                review.primaries(search);
+                review.new_primary(now, search);
+            }
             review.failed_runs(is_job, search);
             if !is_job {
                 review.missing_copies(search);
@@ -140,6 +150,38 @@ impl Review<'_> {
     fn subject(&self, kind: Kind) -> Subject {
         let (project, service) = (self.project.to_owned(), self.name.to_owned());
         Subject { project, service, ..Subject::of(kind) }
+    }
+
+    fn primaries(&self, search: &mut Search<'_>) {
+        let Some(problem) = primary_problem(self.state, self.project, self.name) else { return };
+        if matches!(problem, Problem::TwoPrimaries { .. }) {
+            return search.add(
+                self.subject(Kind::TwoPrimaries),
+                PRIMARY_HOLD,
+                &Cause::Problem(problem),
+            );
+        }
+        // The primary keeps working while its agent is upgraded.
+        if self.copies.iter().any(|copy| copy.is_reachable && copy.report.is_primary()) {
+            return;
+        }
+        let journal = self.state.journals.get(self.project);
+        let has_had_one = journal.is_some_and(|journal| journal.primaries.contains_key(self.name));
+        let is_starting = |copy: &Placed<'_>| copy.report.health == Some(Health::Starting);
+        let is_loss = has_had_one && !self.copies.iter().all(is_starting);
+        let hold = if is_loss { PRIMARY_HOLD } else { ELECTION_HOLD };
+        search.add(self.subject(Kind::NoPrimary), hold, &Cause::Problem(problem));
+    }
+
+    fn new_primary(&self, now: u64, search: &mut Search<'_>) {
+        let Self { project, name: service, .. } = *self;
+        let Some(journal) = self.state.journals.get(project) else { return };
+        let is_new =
+            journal.takeovers.get(service).is_some_and(|at| now.abs_diff(*at) < NEWS_SECONDS);
+        if let Some(container) = journal.primaries.get(service).filter(|_| is_new) {
+            let subject = Subject { name: container.clone(), ..self.subject(Kind::PrimaryChanged) };
+            search.add(subject, BRIEFLY, &Cause::PrimaryChanged { project, service, container });
+        }
     }
 
     fn crashes(&self, search: &mut Search<'_>) {

@@ -77,6 +77,7 @@ impl Records {
         Ok(ServiceData {
             project: project.to_owned(),
             service: service.to_owned(),
+            copy: None,
             parts: parts(&template),
             labels: labels.collect(),
             needs_container: record

@@ -8,7 +8,7 @@ use base::time;
 use client::Raw;
 use engines::backups::{Repository, Result, Work, failure};
 use fleet_types::State;
-use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, host_of, jobs, together};
+use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs, saving_host, together};
 use fleet_types::volumes::Kind;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -203,7 +203,7 @@ fn due(state: &State, busy: &BTreeMap<String, Batch>) -> Vec<(String, Batch)> {
         .open()
         .filter(|transfer| transfer.kind == Kind::Backup)
         .flat_map(|transfer| &transfer.services);
-    taken.extend(held.filter_map(|name| host_of(state, name)).map(|host| Some(host.name)));
+    taken.extend(held.filter_map(|name| saving_host(state, name)).map(|host| Some(host.name)));
     let startable = names.into_iter().filter_map(|name| {
         let batch = together(state, &jobs, name, now);
         let is_free =

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engines::backups::{Fault, Result};
 use fleet_types::State;
-use fleet_types::backups::{Part, Place, Saved, host_of};
+use fleet_types::backups::{Machine, Part, Place, Saved, deployed, host_of};
 use planner::backups::has_last;
 
 use super::handle::Backups;
@@ -93,7 +93,14 @@ impl<'a> Listings<'a> {
         let host = host_of(state, name).filter(|host| !host.id.is_empty());
         let mut places = known.clone();
         if state.backups.settings.target.is_some() {
-            places.extend(host.map(|owner| Place { owner, ..Place::default() }));
+            // Any copy may have been saved.
+            let service = deployed(state, name);
+            let own = state.volumes.iter().filter(|(volume, _)| {
+                service.is_some_and(|service| service.copy_with_volume(volume).is_some())
+            });
+            let hosts =
+                own.map(|(_, record)| Machine { name: record.host.clone(), id: record.id.clone() });
+            places.extend(hosts.chain(host).map(|owner| Place { owner, ..Place::default() }));
         }
         places.retain(|place| !place.is_lost(state));
         for place in &places {

@@ -10,6 +10,7 @@
 
 mod cluster;
 mod commands;
+mod copies;
 mod handle;
 mod handover;
 mod lead;

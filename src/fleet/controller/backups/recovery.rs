@@ -10,7 +10,7 @@ use engines::backups::{Result, ServiceData, failure};
 use engines::volumes::{PathFacts, PathRequest, Remote};
 use fleet_types::backups::{Choice, Machine, Recovered, RestoreRequest, RestoreStep, Saved, size};
 use fleet_types::{State, keys};
-use planner::backups::{Loss, Recovery, by_id, losses, select};
+use planner::backups::{Loss, Recovery, by_id, consequences, losses, select};
 use tokio::time::sleep;
 
 use super::handle::{Backups, Records};
@@ -54,6 +54,10 @@ impl Backups {
                     return Ok(None);
                 };
                 notes = recovery.paths_left_behind(&records.state);
+                for (name, number) in recovery.copies() {
+                    let announced = consequences(&records.state, &name, number).map_err(failure)?;
+                    notes.extend(announced.into_iter().filter(|_| removed.is_some()));
+                }
                 let on_paths = self.look_at_paths(&mut recovery, &host).await?;
                 if removed.is_some() {
                     notes.extend(on_paths.into_iter().chain(recovery.warnings()));
@@ -164,6 +168,7 @@ impl Backups {
             let mut step = RestoreStep {
                 service: lost.name(),
                 host: host.clone(),
+                copy: lost.copy,
                 saved: saved.clone(),
                 ..RestoreStep::default()
             };
@@ -174,11 +179,29 @@ impl Backups {
                 notes.extend(self.replace(&records.state, data, &step, false).await?);
             }
         }
+        for name in recovery.copies().keys() {
+            notes.extend(Box::pin(self.set_keys_aside(&records.state, name)).await?);
+        }
         for project in &loss.homes {
             let lacking = self.bring_originals(records, project, &host.name).await?;
             notes.extend(lacking.iter().map(|note| format!("On {}, {note}.", host.name)));
         }
         Ok(notes)
+    }
+
+    /// Writes what a restore has changed. Returns false if those records are no longer as they were read.
+    pub(super) async fn save_state(&self, records: &Records, after: &State) -> Result<bool> {
+        let before = &records.state;
+        let mut changes = Changes {
+            all: store::records(&self.admin.client, ""),
+            records,
+            operations: Vec::new(),
+        };
+        changes.add_all(keys::PROJECT, &before.projects, &after.projects);
+        changes.add_all(keys::HOME, &before.data_homes, &after.data_homes);
+        changes.add_all(keys::VOLUME, &before.volumes, &after.volumes);
+        changes.add(fleet_types::volumes::KEY, &after.transfers);
+        Ok(self.admin.client.transact(changes.operations).await.map_err(failure)?.is_applied())
     }
 
     /// Lets the services start, and returns the new records.
@@ -202,27 +225,10 @@ impl Backups {
             }
             let (before, mut after) = (&records.state, records.state.clone());
             recovery.apply(&mut after, host);
-            let mut changes = Changes {
-                all: store::records(&self.admin.client, ""),
-                records: &records,
-                operations: Vec::new(),
-            };
-            changes.add_all(keys::PROJECT, &before.projects, &after.projects);
-            changes.add_all(keys::HOME, &before.data_homes, &after.data_homes);
-            changes.add_all(keys::VOLUME, &before.volumes, &after.volumes);
-            changes.add(fleet_types::volumes::KEY, &after.transfers);
             // If the host's list lacked a volume, the planner would treat it as deleted.
             let is_listed =
                 recovery.volumes().iter().all(|volume| before.has_volume(&host.name, volume));
-            if is_listed
-                && self
-                    .admin
-                    .client
-                    .transact(changes.operations)
-                    .await
-                    .map_err(failure)?
-                    .is_applied()
-            {
+            if is_listed && self.save_state(&records, &after).await? {
                 return self.read().await;
             }
             sleep(PAUSE).await;

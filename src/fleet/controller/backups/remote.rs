@@ -9,7 +9,7 @@ use engines::tunnel::Socket;
 use engines::volumes::{self, BUFFER_BYTES, receive, send};
 use fleet_types::State;
 use fleet_types::api::{Change, Manner};
-use fleet_types::backups::{Machine, Method, Part, Place};
+use fleet_types::backups::{Machine, Method, Place};
 use fleet_types::volumes::{Intent, RENEWAL_INTERVAL, Step, VolumeChange};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -29,6 +29,8 @@ pub(super) struct Worker<'a> {
     /// Whether the services that the host names are stopped. Those of a lost host wait already.
     pub stops_services: bool,
     pub meeting: Option<&'a Meeting>,
+    /// The single copies that the host will pause or stop, by their services.
+    pub paused_copies: BTreeMap<String, u32>,
 }
 
 /// How often each host of one moment has sent [`Event::Meet`]. A host is taken out when its work ends.
@@ -47,9 +49,13 @@ impl Backups {
     pub(super) fn on<'a>(&'a self, state: &State, host: &'a Machine) -> Result<Worker<'a>> {
         let name = &host.name;
         match state.hosts.get(name) {
-            _ if host.is_ready(state) => {
-                Ok(Worker { backups: self, host: name, stops_services: true, meeting: None })
-            }
+            _ if host.is_ready(state) => Ok(Worker {
+                backups: self,
+                host: name,
+                stops_services: true,
+                meeting: None,
+                paused_copies: BTreeMap::new(),
+            }),
             _ if host.is_gone(state) => Err(failure(format!(
                 "{name} has left the fleet; \"portolan backup restore -lost\" restores its services"
             ))),
@@ -197,8 +203,13 @@ impl Worker<'_> {
         stream: &mut Box<dyn Socket>,
         volumes: BTreeSet<String>,
     ) -> Result<T> {
+        let mut is_confirmed = self.paused_copies.is_empty();
         loop {
             match self.next_event(stream).await? {
+                Event::Meet if !is_confirmed => {
+                    Box::pin(self.backups.confirm_copies(&self.paused_copies)).await?;
+                    is_confirmed = true;
+                }
                 Event::Done(result) => return Ok(serde_json::from_value(result)?),
                 Event::Stop(services) if self.stops_services => {
                     let hold = Hold {
@@ -298,9 +309,7 @@ fn stopped_volumes(work: &Work) -> BTreeSet<String> {
     };
     stopped
         .iter()
-        .flat_map(|data| &data.parts)
-        .filter_map(Part::volume)
-        .map(str::to_owned)
+        .flat_map(|data| data.parts.iter().filter_map(|part| part.volume_of(data.copy)))
         .collect()
 }
 

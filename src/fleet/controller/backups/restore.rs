@@ -22,7 +22,7 @@ impl Records {
     /// The data of a service, with only the parts of this step.
     pub(super) fn data_for(&self, step: &RestoreStep) -> Result<ServiceData> {
         let parts = step.saved.parts.iter().map(|(part, _)| part.clone()).collect();
-        Ok(ServiceData { parts, ..self.data_of(&step.service)? })
+        Ok(ServiceData { parts, copy: step.copy, ..self.data_of(&step.service)? })
     }
 }
 
@@ -112,7 +112,7 @@ impl Backups {
                 (Some(folder), steps) => {
                     self.export(&records.state, steps, Path::new(folder)).await
                 }
-                (None, [step]) => {
+                (None, [step]) if step.copy.is_none() => {
                     self.replace(&records.state, records.data_for(step)?, step, true).await
                 }
                 (None, steps) => self.replace_all(&records, steps).await,
@@ -155,15 +155,25 @@ impl Backups {
     async fn replace_all(&self, records: &Records, steps: &[RestoreStep]) -> Result<Vec<String>> {
         let state = &records.state;
         let host = steps.first().map(|step| step.host.name.clone()).unwrap_or_default();
-        let parts =
-            steps.iter().filter(|step| step.host.name == host).flat_map(|step| &step.saved.parts);
-        let volumes = parts.filter_map(|(part, _)| part.volume()).map(str::to_owned).collect();
+        let here = steps.iter().filter(|step| step.host.name == host);
+        let volumes = here
+            .flat_map(|step| {
+                step.saved.parts.iter().filter_map(|(part, _)| part.volume_of(step.copy))
+            })
+            .collect();
+        let copies: BTreeMap<_, _> =
+            steps.iter().filter_map(|step| Some((&step.service, step.copy?))).collect();
         let services = steps.iter().flat_map(|step| step.users.clone()).collect();
         let hold = Hold { host, volumes, services, is_replacing: false.into() };
         let fetched: Vec<_> = steps.iter().filter(|step| step.host.is_upgraded(state)).collect();
         let mut notes = Vec::new();
         let replacing = async {
             hold.is_replacing.store(true, Ordering::Relaxed);
+            // This comes first. If this server fails, no copy may overwrite its newer data with that of the restored one.
+            for (name, number) in copies {
+                Box::pin(self.start_from_copy(name, number)).await?;
+                notes.extend(Box::pin(self.set_keys_aside(state, name)).await?);
+            }
             for step in steps {
                 notes.extend(self.replace(state, records.data_for(step)?, step, false).await?);
             }

@@ -7,7 +7,8 @@ use base::time;
 use engines::backups::{BackupError, Fault, Order, Result, Work, failure};
 use fleet_types::State;
 use fleet_types::backups::{
-    Keep, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord, deployed, host_of,
+    Keep, Method, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord,
+    copies_to_save, deployed, saving_host,
 };
 use futures::future::join_all;
 use planner::backups::{
@@ -59,12 +60,13 @@ impl Backups {
         name: &str,
         listings: &mut Listings<'_>,
     ) -> Result<(Place, Pending)> {
-        let data = records.data_of(name)?;
+        let mut data = records.data_of(name)?;
         let state = &mut records.state;
         let rule = deployed(state, name).and_then(|service| service.upkeep.backup.clone());
         let rule = rule.ok_or_else(|| failure("the service has no x-backup"))?;
+        data.copy = copies_to_save(state, name).map_err(failure)?.first().map(|copy| copy.number);
         let host =
-            host_of(state, name).ok_or_else(|| failure(NoRestore::NoHost(name.to_owned())))?;
+            saving_host(state, name).ok_or_else(|| failure(NoRestore::NoHost(name.to_owned())))?;
         self.on(state, &host)?;
         let mut place = choose_place(state, &host).map_err(failure)?;
         // restic 0.14 would create it on top of what is left of it, and so make that unreadable.
@@ -165,9 +167,13 @@ impl Backups {
         let mut worker = self.on(state, &place.owner)?;
         if place.owner.is_upgraded(state) {
             worker.meeting = Some(meeting);
-            let has_others = meeting.borrow().len() > 1;
+            let paused =
+                orders.iter().filter(|order| !matches!(order.rule.method, Method::Command(_)));
+            worker.paused_copies =
+                paused.filter_map(|order| Some((order.data.name(), order.data.copy?))).collect();
+            let meets = meeting.borrow().len() > 1 || !worker.paused_copies.is_empty();
             let results: Vec<Result<Saved>> =
-                worker.at(state, place, Work::SaveAll(orders, has_others)).await?;
+                worker.at(state, place, Work::SaveAll(orders, meets)).await?;
             return Ok(results
                 .into_iter()
                 .map(|result| result.map_err(|error| error.context(&place.owner.name)))

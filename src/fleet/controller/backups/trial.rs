@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use base::time;
 use engines::backups::{Result, Trial, Work, failure, folder_of, name_in_snapshot};
 use engines::images;
-use fleet_types::State;
 use fleet_types::backups::{
-    Machine, Part, SERVICE, Saved, ServiceRecord, Test, age, deployed, host_of, size,
+    Machine, Part, SERVICE, Saved, ServiceRecord, Test, age, deployed, host_of, saving_host, size,
 };
+use fleet_types::template::Template;
+use fleet_types::{SLOT, Service, State};
 use planner::backups::{mounted_parts, mounted_paths};
+use serde_json::Value;
 
 use super::handle::{Backups, Records};
 
@@ -45,7 +47,8 @@ impl Backups {
     }
 
     async fn run_test(&self, state: &State, trial: Trial) -> Result<String> {
-        let own = host_of(state, &trial.data.name()).unwrap_or_default();
+        let own = saving_host(state, &trial.data.name()).filter(|host| host.is_ready(state));
+        let own = own.or_else(|| host_of(state, &trial.data.name())).unwrap_or_default();
         let host = self.host_with_room(state, &own, &trial).await?;
         if let Some(template) = &trial.template {
             images::deliver(&*self.engines, &template.image, &host.name, &[own.name])
@@ -85,7 +88,7 @@ impl Backups {
 }
 
 fn describe(records: &Records, name: &str, saved: &Saved, command: Vec<String>) -> Result<Trial> {
-    let template = records.template_of(name)?;
+    let mut template = records.template_of(name)?;
     let service = deployed(&records.state, name);
     let command = match service.and_then(|service| service.upkeep.backup.as_ref()?.test.as_ref()) {
         Some(Test::Command(words)) if command.is_empty() => words.clone(),
@@ -93,9 +96,10 @@ fn describe(records: &Records, name: &str, saved: &Saved, command: Vec<String>) 
     };
     let mut trial =
         Trial { data: records.data_of(name)?, saved: saved.clone(), command, ..Trial::default() };
-    // A job ends by itself, and only a command can load a dump.
+    // A job ends by itself, a replica is not healthy without the others, and only a command can load a dump.
     if trial.command.is_empty()
-        && (saved.has(&Part::Output) || service.is_some_and(|service| service.cron.is_some()))
+        && (saved.has(&Part::Output)
+            || service.is_some_and(|service| service.cron.is_some() || service.has_copy_volumes()))
     {
         return Ok(trial);
     }
@@ -123,5 +127,21 @@ fn describe(records: &Records, name: &str, saved: &Saved, command: Vec<String>) 
             Part::Volume(_) | Part::Path(_) => continue,
         };
     }
+    if service.is_some_and(Service::has_copy_volumes) {
+        make_first_copy(&mut template);
+    }
     Ok(Trial { template: Some(template), ..trial })
+}
+
+fn make_first_copy(template: &mut Template) {
+    for (key, value) in &mut template.request {
+        let texts = match (key.as_str(), value) {
+            ("Env", Value::Array(variables)) => variables.as_mut_slice(),
+            ("Hostname", name) => std::slice::from_mut(name),
+            _ => continue,
+        };
+        for text in texts {
+            *text = text.as_str().map(|text| text.replace(SLOT, "1")).into();
+        }
+    }
 }

@@ -4,7 +4,7 @@ use engines::backups::{Fault, Result, Work, failure};
 use fleet_types::State;
 use fleet_types::backups::{
     ATTEMPTS, History, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord, Task,
-    data_host,
+    saving_host,
 };
 use planner::backups::missing;
 
@@ -215,7 +215,7 @@ impl Backups {
                 .services
                 .get(&format!("{project}/{service}"))
                 .map(|record| &record.last.place);
-            let host = data_host(state, project, service);
+            let host = saving_host(state, &format!("{project}/{service}"));
             damaged.iter().any(|place| last == Some(place) || host.as_ref() == Some(&place.owner))
         };
         let mut outcomes = self.ask_for(state, is_affected).await?;

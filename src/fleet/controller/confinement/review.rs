@@ -138,7 +138,7 @@ impl Review<'_> {
         let (mut networks, mut volumes) = (BTreeSet::new(), BTreeSet::new());
         for template in templates {
             networks.extend(template.endpoints.iter().map(|own| own.network.to_ascii_lowercase()));
-            volumes.extend(template.volumes.keys());
+            volumes.extend(template.volumes.keys().flat_map(|name| self.state.volumes_named(name)));
         }
         let is_own = |owner: Option<&String>| owner.is_some_and(|owner| owner == self.project);
         if let Some(directory) = &self.admin.networks {
@@ -150,7 +150,7 @@ impl Review<'_> {
                 }
             }
         }
-        for name in volumes {
+        for name in &volumes {
             for host in self.hosts_of(name) {
                 let inspect =
                     |engine: Docker| async move { found(engine.inspect_volume(name).await) };

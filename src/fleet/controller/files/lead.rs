@@ -51,6 +51,8 @@ impl Drop for Task {
 
 #[derive(Default)]
 struct Project {
+    /// The revision at the last review.
+    revision: u64,
     templates: Templates,
     stamps: watch::Sender<Stamps>,
     hosts: BTreeMap<String, (watch::Sender<Needs>, Task)>,
@@ -107,12 +109,28 @@ impl Lead {
                     all.entry(host.clone()).or_default();
                 }
             }
+            if let Some(record) =
+                state.projects.get(&name).filter(|record| record.revision != project.revision)
+            {
+                project.revision = record.revision;
+                self.forget_failures(&name, &mut project);
+            }
             self.watch(&engines, (&name, &mut project), &all);
             self.supply(&engines, (&name, &mut project), all);
             if state.projects.contains_key(&name) || !project.hosts.is_empty() {
                 self.projects.insert(name, project);
             }
         }
+    }
+
+    /// Ends the tasks that have failed, so that a new command gets new attempts and no old error.
+    fn forget_failures(&self, name: &str, project: &mut Project) {
+        project.hosts.retain(|host, _| {
+            let key = (name.to_owned(), host.clone());
+            !self.reports.send_if_modified(|all| {
+                matches!(all.get(&key), Some(Report::Failed(_))) && all.remove(&key).is_some()
+            })
+        });
     }
 
     fn watch(

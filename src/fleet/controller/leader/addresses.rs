@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use base::model::{Index, Unavailable};
 use client::Operation;
 use fleet_types::{Goal, Project, keys};
-use overlay::{Directory, DirectoryError, PortRecord, WantedService, WantedServices, service_id};
+use overlay::{
+    Directory, DirectoryError, PortRecord, WantedService, WantedServices, replicas_id, service_id,
+};
 
 use super::mirror::Mirror;
 
@@ -73,12 +75,19 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
                 let in_network = WantedService {
                     names: presence.names.clone(),
                     is_single: !service.is_global
+                        && service.primary.is_none()
                         && service.replicas <= 1
                         && service.upkeep.autoscale.is_none(),
                     is_balanced: !reach.is_dnsrr && presence.fixed.is_empty(),
                     fixed: presence.fixed.clone(),
                 };
-                wanted.networks.entry(network.clone()).or_default().insert(id.clone(), in_network);
+                let all = wanted.networks.entry(network.clone()).or_default();
+                if service.primary.is_some() {
+                    let names =
+                        presence.names.iter().map(|name| format!("{name}-replicas")).collect();
+                    all.insert(replicas_id(&id), WantedService { names, ..in_network.clone() });
+                }
+                all.insert(id.clone(), in_network);
             }
             // A stopped service leaves its ports to others, as under Docker Compose.
             if !reach.ports.is_empty() && !project.is_ending && service.goal != Goal::Stopped {

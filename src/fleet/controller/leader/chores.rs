@@ -33,16 +33,29 @@ enum Chore {
     Deliver { host: String, image: String },
 }
 
-/// When a chore has ended, and how; `None` while it runs.
-type Outcome = Option<(Instant, Result<(), String>)>;
+/// How an attempt at a chore has ended.
+struct Outcome {
+    /// The project's revision when the attempt began.
+    revision: u64,
+    at: Instant,
+    result: Result<(), String>,
+}
+
+impl Outcome {
+    /// Whether it has failed before the last command, whose sender may have removed the cause.
+    fn is_stale(&self, revision: u64) -> bool {
+        self.result.is_err() && self.revision != revision
+    }
+}
+
 type Work = BoxFuture<'static, Result<(), String>>;
 
 pub(super) struct Chores {
     networks: Option<Directory>,
     engines: Option<Arc<dyn Engines>>,
-    /// By project.
-    known: BTreeMap<String, BTreeMap<Chore, Outcome>>,
-    running: JoinSet<(String, Chore, Result<(), String>)>,
+    /// By project. A chore that runs has no outcome.
+    known: BTreeMap<String, BTreeMap<Chore, Option<Outcome>>>,
+    running: JoinSet<(String, Chore, Outcome)>,
 }
 
 impl Chores {
@@ -55,13 +68,18 @@ impl Chores {
     pub(super) fn review(&mut self, state: &State, plan: &mut Plan) {
         let needed = self.needed(state, plan);
         let known = self.known.entry(plan.project.clone()).or_default();
-        known.retain(|chore, outcome| outcome.is_none() || needed.contains_key(chore));
+        let revision = plan.progress.revision;
+        known.retain(|chore, outcome| {
+            outcome
+                .as_ref()
+                .is_none_or(|last| needed.contains_key(chore) && !last.is_stale(revision))
+        });
         let mut errors = BTreeSet::new();
         for (chore, work) in needed {
             let is_delivery = matches!(chore, Chore::Deliver { .. });
             let is_due = match known.get(&chore) {
-                Some(Some((_, Ok(())))) if !is_delivery => continue,
-                Some(Some((at, result))) => {
+                Some(Some(Outcome { result: Ok(()), .. })) if !is_delivery => continue,
+                Some(Some(Outcome { at, result, .. })) => {
                     errors.extend(result.clone().err());
                     at.elapsed() >= PAUSE
                 }
@@ -75,7 +93,9 @@ impl Chores {
             if is_due && (!is_delivery || self.running.len() < COPIES_MAX) {
                 known.insert(chore.clone(), None);
                 let project = plan.project.clone();
-                self.running.spawn(work.map(|result| (project, chore, result)));
+                self.running.spawn(work.map(move |result| {
+                    (project, chore, Outcome { revision, at: time::now(), result })
+                }));
             }
         }
         plan.progress.errors.extend(errors);
@@ -88,14 +108,11 @@ impl Chores {
     pub(super) async fn finished(&mut self) -> String {
         loop {
             match self.running.join_next().await {
-                Some(Ok((project, chore, result))) => {
-                    if let Err(error) = &result {
+                Some(Ok((project, chore, outcome))) => {
+                    if let Err(error) = &outcome.result {
                         tracing::warn!(project, error, "the scheduler will try again");
                     }
-                    self.known
-                        .entry(project.clone())
-                        .or_default()
-                        .insert(chore, Some((time::now(), result)));
+                    self.known.entry(project.clone()).or_default().insert(chore, Some(outcome));
                     return project;
                 }
                 Some(Err(error)) => tracing::error!(%error, "a task of the scheduler has failed"),

@@ -132,7 +132,12 @@ pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
         }
     }
     let listing = listing(state, containers(state, &focus.project, &focus.host), focus);
-    Some(ProjectOverview { view, services, listing })
+    let problem = |service: &String| {
+        let problem = fleet_types::primary_problem(state, &focus.project, service)?;
+        Some((service.clone(), problem.to_string()))
+    };
+    let primary_problems = services.keys().filter_map(problem).collect();
+    Some(ProjectOverview { view, services, primary_problems, listing })
 }
 
 fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Focus) -> Listing {

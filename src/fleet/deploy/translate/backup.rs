@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use base::go_format::{millis, parse_bool, parse_duration_nanos};
 use fleet_types::backups::{Keep, Method, Rule, Test};
-use fleet_types::{OwnData, Placeholders};
+use fleet_types::{OwnData, Placeholders, SLOT};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::deploy::text;
+use super::deploy::{find_extension, text};
 use super::draft::{Draft, Result};
 
 const PERIODS: [&str; 6] = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
@@ -28,6 +28,7 @@ struct Written {
     command: Option<Value>,
     max_pause: Option<Value>,
     test: Option<Value>,
+    keys: Option<String>,
 }
 
 impl Draft<'_> {
@@ -41,7 +42,9 @@ impl Draft<'_> {
             None => read(value),
         };
         let rule = rule.map_err(|why| refuse(&why))?;
-        if let Some(why) = self.why_no_backup(&rule) {
+        if let Some(why) =
+            self.why_no_backup(&rule).or_else(|| self.why_not_of_one_copy(&rule).map(str::to_owned))
+        {
             return Err(refuse(&why));
         }
         // Data that is worth a backup is no cache, so its service waits for it.
@@ -49,6 +52,29 @@ impl Draft<'_> {
         placement.stays_for = placement.stays.as_ref().map(|_| OwnData::Named);
         self.record.upkeep.backup = Some(rule);
         Ok(())
+    }
+
+    fn why_not_of_one_copy(&self, rule: &Rule) -> Option<&'static str> {
+        let placement = &self.record.placement;
+        let saves_files =
+            self.record.has_copy_volumes() && !matches!(rule.method, Method::Command(_));
+        let has_keys = saves_files && is_on(self.service, "x-store");
+        let shares_store = self.others().iter().any(|(_, other)| is_on(other, "x-store"));
+        if saves_files && !is_on(self.service, "x-primary") {
+            Some("without x-primary, each copy may have only a part of the data; use command")
+        } else if saves_files && (!placement.volumes.is_empty() || placement.home.is_some()) {
+            Some(
+                "the copies also share a volume or a path, so the primary would be paused too; use command",
+            )
+        } else if has_keys && shares_store && rule.keys.is_none() {
+            Some(
+                "a restore sets the service's keys aside, and other services have x-store too; name its own, as in keys: service/db/",
+            )
+        } else if !has_keys && rule.keys.is_some() {
+            Some("keys needs x-store and a volume with x-per-copy, and excludes command")
+        } else {
+            None
+        }
     }
 
     fn why_no_backup(&self, rule: &Rule) -> Option<String> {
@@ -67,19 +93,25 @@ impl Draft<'_> {
             let is_bound = volume.options.get("o").is_some_and(|flags| flags.contains("bind"));
             !matches!(volume.driver.as_str(), "" | "local")
                 || !volume.options.is_empty() && !is_bound
-                || Placeholders::are_in(name)
+                || Placeholders::are_in(&name.replace(SLOT, ""))
+                || name.contains(SLOT) && is_bound
         });
         if let Some((name, _)) = foreign {
             return Some(format!("the volume {name} is no plain folder of one host; use command"));
         }
         let is_empty =
-            placement.volumes.is_empty() && placement.stays.is_none() && placement.home.is_none();
+            !record.has_volumes() && placement.stays.is_none() && placement.home.is_none();
         is_empty.then(|| "the service has no volume and no writable path".to_owned())
     }
 }
 
+fn is_on(service: &compose::Service, extension: &str) -> bool {
+    find_extension(service, extension)
+        .is_some_and(|(_, value)| parse_bool(&text(value)) != Some(false))
+}
+
 fn read(value: &Value) -> std::result::Result<Rule, String> {
-    let Written { every, keep, stop, command, max_pause, test } = Written::deserialize(value)
+    let Written { every, keep, stop, command, max_pause, test, keys } = Written::deserialize(value)
         .map_err(|why| format!("write {{ every: 1h, keep: {{ daily: 14 }} }}; {why}"))?;
     let every = every.map_or(Some(DAY), |value| duration(&value).filter(|time| *time >= EVERY_MIN));
     let every = every.ok_or("every must be a time of at least 10s, such as 1h or 2d")? / 1000;
@@ -104,7 +136,10 @@ fn read(value: &Value) -> std::result::Result<Rule, String> {
         Some((Some(false), _)) => Some(Test::Off),
         Some((None, command)) => Some(Test::Command(read_command("test", command)?)),
     };
-    Ok(Rule { every, keep: keep.map_or_else(usual, read_keep)?, method, pause_millis, test })
+    if keys.as_ref().is_some_and(|prefix| prefix.starts_with('/') || !prefix.ends_with('/')) {
+        return Err("keys must be a prefix such as service/db/".to_owned());
+    }
+    Ok(Rule { every, keep: keep.map_or_else(usual, read_keep)?, method, pause_millis, test, keys })
 }
 
 fn read_command(key: &str, command: Value) -> std::result::Result<Vec<String>, String> {
@@ -153,7 +188,8 @@ mod tests {
                 keep,
                 method: Method::Stop,
                 pause_millis: 90_000,
-                test: Some(Test::Off)
+                test: Some(Test::Off),
+                keys: None
             })
         );
         for (written, expected) in [
@@ -163,6 +199,7 @@ mod tests {
             (json!({"keep": {"days": 3}}), "not days"),
             (json!({"keep": {"daily": -1}}), "number of backups"),
             (json!({"command": "dump", "stop": true}), "excludes"),
+            (json!({"keys": "service/db"}), "keys must be"),
             (json!({"test": {}}), "test must be"),
             (json!({"command": []}), "list of words"),
         ] {

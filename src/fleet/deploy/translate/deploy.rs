@@ -156,14 +156,24 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn find_placeholders(&mut self) {
-        if !self.is_for_swarm() {
+        let service = self.service;
+        // Braces can't be meant as text in the name of a volume or of a host.
+        let mut names = self.template.volumes.keys();
+        let is_in_name =
+            names.any(|name| Placeholders::are_in(name)) || service.hostname.contains(".Task.Slot");
+        if !self.is_for_swarm() && !self.has_copy_names() && !is_in_name {
+            if service.environment.values().flatten().any(|value| value.contains(".Task.Slot")) {
+                let what =
+                    "{{.Task.Slot}} stays as it is; deploy.mode: replicated turns placeholders on";
+                self.warn("environment", what);
+            }
             return;
         }
-        let service = self.service;
         let texts = service.environment.values().flatten().chain([&service.hostname]);
         let texts = texts.chain(service.volumes.iter().map(|mount| &mount.source));
         let texts: Vec<_> = texts.chain(self.template.volumes.keys()).collect();
-        self.template.has_placeholders = texts.iter().any(|text| Placeholders::are_in(text));
+        self.template.has_placeholders =
+            self.has_copy_names() || texts.iter().any(|text| Placeholders::are_in(text));
         let has_unknown = |text: &&String| {
             let rest = Placeholders::default().fill(text);
             rest.contains("{{")

@@ -111,7 +111,9 @@ pub const KEYS: &[(&str, &str)] = &[
     ("x-heal", "`true` [replaces a container that stays unhealthy](upkeep.md#healing)"),
     ("x-ingress", "[HTTPS by host name](ingress.md); a change replaces no container"),
     ("x-placement", "`spread` prefers the emptiest host to the home host; `pack` fills hosts"),
+    ("x-primary", "[the name and the ports lead to the copy that passes a test](primary.md)"),
     ("x-publish", "`all` opens the fixed ports on every host; `home` is the default"),
     ("x-rebalance", "`false` keeps [rebalancing](upkeep.md#rebalancing) away from its copies"),
     ("x-singleton", "`true` makes sure that two copies never run at once"),
+    ("x-store", "`true` gives it [the project's own keys and locks](project-store.md)"),
 ];

@@ -10,6 +10,7 @@
 
 mod backup;
 mod binds;
+mod copies;
 mod deploy;
 mod draft;
 mod ingress;
@@ -18,17 +19,20 @@ mod mounts;
 mod networks;
 mod pack;
 mod placement;
+mod primary;
 mod project;
 mod reach;
 mod request;
 mod resources;
 mod route_options;
 mod secrets;
+mod store;
 #[cfg(test)]
 mod tests;
 mod unsupported;
 mod update;
 mod upkeep;
 
+pub use copies::own_volumes;
 pub use keys::KEYS;
 pub use project::{Context, DataPath, TranslateError, Translated, translate};

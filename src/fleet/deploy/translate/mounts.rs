@@ -119,7 +119,7 @@ impl Draft<'_> {
     fn add_volume(&mut self, key: &str) -> Result<String> {
         let compose::Volume { name, driver, driver_opts, external, labels: mut all, extensions: _ } =
             self.project.volumes.get(key).cloned().unwrap_or_default();
-        let name = if name.is_empty() { format!("{}_{key}", self.project.name) } else { name };
+        let mut name = if name.is_empty() { format!("{}_{key}", self.project.name) } else { name };
         let is_remote = driver_opts.get("type").is_some_and(|kind| REMOTE.contains(&kind.as_str()));
         if let Some(path) =
             driver_opts.get("device").filter(|device| !is_remote && device.starts_with('/'))
@@ -130,7 +130,12 @@ impl Draft<'_> {
             }
             self.use_host(format!("its volume {key} is bound to {path}"));
         }
-        if self.is_for_swarm() && Placeholders::are_in(&name) {
+        if let Some(pattern) = self.copy_pattern(key, &name)? {
+            name.clone_from(&pattern.0);
+            let volume = Volume { is_external: external, is_remote };
+            self.whole.deployment.volumes.insert(pattern.name(1), volume.clone());
+            self.record.placement.copy_volumes.insert(pattern, volume);
+        } else if Placeholders::are_in(&name) {
             self.stay(format!("each copy has its own volume {key}"));
             let what = "its name has a placeholder, so its host is known only while its container \
                         exists, and `down -v` doesn't delete it";

@@ -14,7 +14,10 @@ use super::placement::Ties;
 
 /// What the translation needs besides the project.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Context {
+    /// Whether a server or a host is too old for `x-per-copy`, `x-primary` and `x-store`.
+    pub is_fleet_old: bool,
     /// Whether the project's folder is on the home host, because the command runs there.
     pub is_folder_on_home: bool,
     /// The name of the home host.
@@ -112,12 +115,15 @@ impl Draft<'_> {
         self.add_namespaces()?;
         self.add_networks()?;
         self.add_ingress()?;
+        self.add_store()?;
         self.add_secrets_and_configs()?;
         self.add_mounts()?;
         self.add_placement();
         self.add_policies()?;
         self.add_upkeep()?;
+        self.add_primary()?;
         self.template.request.insert("HostConfig".to_owned(), self.host.clone().into());
+        self.add_copy_names()?;
         self.find_placeholders();
         let size = serde_json::to_vec(&self.template).map_or(usize::MAX, |json| json.len());
         if size >= TEMPLATE_BYTES_MAX {

@@ -16,10 +16,7 @@ impl Draft<'_> {
         }
         // Docker publishes nothing for a container in the host's network.
         let ports = self.service.ports.iter().filter(|_| self.service.network_mode != "host");
-        let ports = ports.filter(|port| port.mode != "host").filter_map(|port| {
-            let protocol = if port.protocol.is_empty() { "tcp" } else { &port.protocol };
-            HostPort::of_binding(&port.host_ip, &port.published, &protocol.to_lowercase())
-        });
+        let ports = ports.filter(|port| port.mode != "host").filter_map(forwarded);
         let reach = &mut self.record.reach;
         (reach.ports, reach.is_on_all_hosts) = (ports.collect(), is_on_all_hosts);
         reach.is_dnsrr = endpoint_mode == "dnsrr";
@@ -30,4 +27,10 @@ impl Draft<'_> {
         }
         Ok(())
     }
+}
+
+/// `None` for a port that no other host can forward to.
+pub(super) fn forwarded(port: &compose::Port) -> Option<HostPort> {
+    let protocol = if port.protocol.is_empty() { "tcp" } else { &port.protocol };
+    HostPort::of_binding(&port.host_ip, &port.published, &protocol.to_lowercase())
 }

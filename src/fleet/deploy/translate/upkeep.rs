@@ -104,7 +104,9 @@ impl Draft<'_> {
                     .zip(plain.bytes())
                     .take_while(|(one, other)| one == other)
                     .count();
-                same + 1 >= known.len() && plain.len() <= known.len() + 3
+                let lacks_letter =
+                    known.get(same + 1..).is_some_and(|rest| plain.get(same..) == Some(rest));
+                lacks_letter || same + 1 >= known.len() && plain.len() <= known.len() + 3
             };
             if let Some(known) = ours().find(is_near) {
                 self.warn(key, &format!("{key} has no effect; did you mean {known}?"));
@@ -143,6 +145,7 @@ impl Draft<'_> {
         let volume =
             placement.volumes.first().map(|name| format!("it has storage: the volume {name}"));
         let others = [
+            (record.has_copy_volumes(), "it has storage: a volume for each copy"),
             (record.is_global, "it is global"),
             (record.cron.is_some(), "it has x-cron"),
             (is_awaited, "another service waits for its end"),

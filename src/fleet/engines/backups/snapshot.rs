@@ -12,6 +12,7 @@
 //!
 //! All but the unfinished ones also have `number=N`, unless they have the first format.
 
+use fleet_types::SLOT;
 use fleet_types::backups::{Part, Place, Saved};
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -30,6 +31,8 @@ pub const RANGE_FILE: &str = "user-range.json";
 pub const HOLES_FILE: &str = "holes.json";
 pub(super) const LINEAGE_TAG: &str = "lineage";
 const HOLES_TAG: &str = "holes";
+/// Stands for the number of a copy in the name of a volume. Any other `@` is encoded.
+const ANY_COPY: &str = "@";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// The tag for an image.
@@ -50,7 +53,13 @@ pub fn original_tag(project: &str, key: &str) -> String {
 /// Where a part is in a snapshot.
 pub fn folder_of(part: &Part) -> String {
     let (kind, name) = match part {
-        Part::Volume(name) => ("volumes", name),
+        Part::Volume(name) => {
+            let pieces: Vec<_> = name
+                .split(SLOT)
+                .map(|piece| utf8_percent_encode(piece, ENCODED).to_string())
+                .collect();
+            return format!("volumes/{}", pieces.join(ANY_COPY));
+        }
         Part::Path(path) => ("paths", path),
         Part::Anonymous(target) => ("anonymous", target),
         Part::Output => return "output".to_owned(),
@@ -86,7 +95,7 @@ fn part_tag(part: &Part, bytes: u64) -> String {
 fn part_of(tag: &str) -> Option<(Part, u64)> {
     let (folder, bytes) = tag.split_once('=')?;
     let (kind, name) = folder.split_once('/').unwrap_or((folder, ""));
-    let name = percent_decode_str(name).decode_utf8().ok()?.into_owned();
+    let name = percent_decode_str(&name.replace(ANY_COPY, SLOT)).decode_utf8().ok()?.into_owned();
     let part = match kind {
         "volumes" => Part::Volume(name),
         "paths" => Part::Path(name),
@@ -191,6 +200,8 @@ mod tests {
             (Part::Volume("shop_data".into()), "volumes/shop_data=7"),
             (Part::Path("/srv/a,b=*".into()), "paths/%2Fsrv%2Fa%2Cb%3D%2A=7"),
             (Part::Anonymous("/data".into()), "anonymous/%2Fdata=7"),
+            (Part::Volume(format!("data-{SLOT}")), "volumes/data-@=7"),
+            (Part::Path("/a@b".into()), "paths/%2Fa%40b=7"),
             (Part::Output, "output=7"),
         ] {
             assert_eq!(part_tag(&part, 7), tag);

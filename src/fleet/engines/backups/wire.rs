@@ -110,6 +110,9 @@ pub struct ServiceData {
     pub project: String,
     /// The service.
     pub service: String,
+    /// The number of the copy, if each has its own volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<u32>,
     /// The parts. For a backup, the host adds the anonymous volumes.
     pub parts: BTreeSet<Part>,
     /// The labels of each named volume, in case it has to be created.
@@ -121,6 +124,11 @@ pub struct ServiceData {
 }
 
 impl ServiceData {
+    /// The name in the Engine of the volume that a part names.
+    pub fn volume(&self, name: &str) -> String {
+        Part::Volume(name.to_owned()).volume_of(self.copy).unwrap_or_default()
+    }
+
     /// `PROJECT/SERVICE`, which is also the tag of its backups.
     pub fn name(&self) -> String {
         format!("{}/{}", self.project, self.service)

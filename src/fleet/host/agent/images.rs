@@ -43,7 +43,8 @@ pub(super) struct Templates<R> {
     all: Arc<watch::Sender<All>>,
     changes: watch::Receiver<All>,
     tasks: JoinSet<()>,
-    loading: BTreeMap<Key, AbortHandle>,
+    /// Each task with the newest revision of its project that has asked for the template.
+    loading: BTreeMap<Key, (AbortHandle, u64)>,
     /// Those that were asked for since the last [`Self::forget_unused`].
     used: BTreeSet<Key>,
     pulls: Arc<Semaphore>,
@@ -68,6 +69,15 @@ impl<R: Runtime> Templates<R> {
     pub(super) fn get(&mut self, project: &str, instance: &Instance) -> Readiness {
         let key = key(project, instance);
         self.used.insert(key.clone());
+        let revision = instance.basis.revision;
+        if let Some((_, asked)) = self.loading.get_mut(&key).filter(|(_, asked)| *asked < revision)
+        {
+            *asked = revision;
+            // A new command doesn't wait for the pause after a failed pull, and doesn't get its error.
+            if matches!(self.all.borrow().get(&key), Some(Readiness::Failing(_))) {
+                self.drop_key(&key);
+            }
+        }
         if !self.loading.contains_key(&key) {
             let loader = Loader {
                 runtime: Arc::clone(&self.runtime),
@@ -76,7 +86,7 @@ impl<R: Runtime> Templates<R> {
                 pulls: Arc::clone(&self.pulls),
                 key: key.clone(),
             };
-            self.loading.insert(key.clone(), self.tasks.spawn(loader.run()));
+            self.loading.insert(key.clone(), (self.tasks.spawn(loader.run()), revision));
         }
         self.all.borrow().get(&key).cloned().unwrap_or(Readiness::Loading)
     }
@@ -103,7 +113,7 @@ impl<R: Runtime> Templates<R> {
     }
 
     fn drop_key(&mut self, key: &Key) {
-        if let Some(task) = self.loading.remove(key) {
+        if let Some((task, _)) = self.loading.remove(key) {
             task.abort();
         }
         self.all.send_if_modified(|all| {

@@ -112,6 +112,7 @@ impl HostAgent {
             () = Box::pin(self.stay_linked(&desired, &observed, &mut has_lease)) => {}
             never = Box::pin(self.post_samples(&*runtime, desired.subscribe())) => match never {},
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
+            never = Box::pin(runtime.check_roles()) => match never {},
             () = shutdown.wait() => {}
         }
         // At a shutdown of the machine, the Engine has stopped first, and no container runs.
@@ -129,7 +130,7 @@ impl HostAgent {
     }
 
     fn complete(&self, host: Host) -> Host {
-        Host { id: self.id.clone(), address: self.address.clone(), ..host }
+        Host { id: self.id.clone(), address: self.address.clone(), knows_replication: true, ..host }
     }
 
     async fn stay_linked(

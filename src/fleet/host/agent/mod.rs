@@ -7,9 +7,11 @@
 //! that was killed at any moment goes on where it was.
 //!
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
+//! `handover` makes a primary give up its role.
 //!
 //! Without the store, the containers are left alone. Only a singleton is stopped then.
 
+mod handover;
 mod images;
 mod last_lines;
 mod link;

@@ -10,6 +10,7 @@ use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wa
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::handover::Handovers;
 use super::images::{Readiness, Templates};
 use super::link::{Assignments, Desired, Observed};
 use super::rollout_check::{Observation, RolloutChecker};
@@ -33,15 +34,17 @@ pub(super) struct Reconciler<R> {
     runtime: Arc<R>,
     templates: Templates<R>,
     work: Work<R>,
+    handovers: Handovers<R>,
     /// When the next comparison is due.
     wake_at: Instant,
 }
 
 impl<R: Runtime> Reconciler<R> {
     pub(super) fn new(runtime: Arc<R>, client: Client) -> Self {
+        let handovers = Handovers::new(Arc::clone(&runtime), client.clone());
         let (templates, work) =
             (Templates::new(Arc::clone(&runtime), client), Work::new(Arc::clone(&runtime)));
-        Self { runtime, templates, work, wake_at: time::now() }
+        Self { runtime, templates, work, handovers, wake_at: time::now() }
     }
 
     pub(super) async fn run(
@@ -63,6 +66,7 @@ impl<R: Runtime> Reconciler<R> {
                     let desired = desired.borrow_and_update().clone();
                     let mut statuses = self.compare(&desired, containers);
                     if let (Some(statuses), Some(orders)) = (&mut statuses, &desired.assignments) {
+                        self.handovers.add(orders, statuses);
                         last_lines.add(&*self.runtime, statuses).await;
                         let next = route_ports.add(&*self.runtime, orders, statuses).await;
                         self.wake_by(next.unwrap_or(self.wake_at));
@@ -89,6 +93,7 @@ impl<R: Runtime> Reconciler<R> {
                 () = self.runtime.changed() => {}
                 _ = desired.changed() => {}
                 () = self.templates.changed() => {}
+                () = self.handovers.finished() => {}
                 () = self.work.finished() => {}
                 () = sleep_until(self.wake_at) => {}
             }
@@ -199,6 +204,7 @@ impl<R: Runtime> Reconciler<R> {
                 self.prepare(key, instance, &report, &spares);
             }
             report.rollout_status = rollout_status;
+            report.failed_order = report.error.is_some().then_some(instance.order);
             have_images &= report.order == instance.order;
             if waits {
                 report.order = 0;
@@ -208,7 +214,9 @@ impl<R: Runtime> Reconciler<R> {
         let key = Key::new(project, "");
         let deletes = !assignment.delete_volumes.is_empty() && found.is_empty();
         status.deleted_volumes = self.work.deleted_volumes(&key, &assignment.delete_volumes);
-        if self.work.is_free(&key, 0) {
+        // A new command gets a new attempt, and not the error of the last one.
+        let revision = assignment.instances.values().map(|instance| instance.basis.revision).max();
+        if self.work.is_free(&key, revision.unwrap_or(0)) {
             if waits && have_images {
                 self.work.take_over(key.clone());
             } else if deletes && status.deleted_volumes != assignment.delete_volumes {

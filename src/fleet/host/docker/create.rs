@@ -95,6 +95,9 @@ impl Docker {
         self.wait_for_files(&folders, project, template, &findings.sources).await?;
         let mut body = request::build(creation, &findings, &placeholders)?;
         self.bind_ports(template, &mut body);
+        if template.uses_store {
+            super::store_ports::grant(&mut body)?;
+        }
         Box::pin(self.add_log_id(project, &mut body)).await;
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
@@ -218,10 +221,11 @@ pub(super) async fn join_networks(
     let is_missing =
         |endpoint: &&Endpoint| joined.is_none_or(|all| !all.contains_key(&endpoint.network));
     let instance = label(container, labels::INSTANCE).unwrap_or_default();
+    let number = label(container, labels::COMPOSE_NUMBER).unwrap_or("1");
     for endpoint in template.endpoints.iter().skip(1).filter(is_missing) {
         let request = NetworkConnectRequest {
             container: container.id.clone().unwrap_or_default(),
-            endpoint_config: Some(request::endpoint(endpoint, instance)?),
+            endpoint_config: Some(request::endpoint(endpoint, instance, number)?),
         };
         engine.client.connect_network(&endpoint.network, request).await.map_err(failure)?;
     }

@@ -51,7 +51,7 @@ impl Docker {
         all.collect()
     }
 
-    /// Writes the hooks, and the copies that are among the `mounted` paths. `is_starting` says whether
+    /// Writes the hooks, the commands of `x-primary`, and the copies that are among the `mounted` paths. `is_starting` says whether
     /// the predecessor has stopped.
     pub(super) async fn deliver(
         &self,
@@ -66,7 +66,8 @@ impl Docker {
         let copies = all.filter(|(copy, _)| mounted.contains(copy));
         let mut copies: Vec<_> = copies.map(|(copy, delivery)| (copy, delivery.clone())).collect();
         let (hooks, hooks_path) = (template.pre_stop.clone(), folders.hooks());
-        if copies.is_empty() && hooks.is_empty() {
+        let primary = template.primary.clone().map(|commands| (folders.role_commands(), commands));
+        if copies.is_empty() && hooks.is_empty() && primary.is_none() {
             return Ok(());
         }
         let is_exempt =
@@ -80,6 +81,9 @@ impl Docker {
         self.on_disk("write the container's files", move || {
             if !hooks.is_empty() {
                 write_private(&hooks_path, &serde_json::to_vec(&hooks)?)?;
+            }
+            if let Some((path, commands)) = &primary {
+                write_private(path, &serde_json::to_vec(commands)?)?;
             }
             copies.iter().try_for_each(|(path, delivery)| {
                 write_copy((&keeper, &project), path, delivery, is_starting)

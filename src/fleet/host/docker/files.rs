@@ -56,6 +56,10 @@ impl Folders {
         self.files.join("pre_stop.json")
     }
 
+    pub(super) fn role_commands(&self) -> PathBuf {
+        self.files.join("primary.json")
+    }
+
     /// Where the copy of a template's delivery with this index belongs.
     pub(super) fn copy(&self, service: [&str; 2], index: usize, delivery: &Delivery) -> PathBuf {
         match delivery.kind {

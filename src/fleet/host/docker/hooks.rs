@@ -37,7 +37,7 @@ pub(super) async fn run(
 }
 
 /// Returns the exit code and the end of the output.
-async fn exec(engine: &Engine, id: &str, config: ExecConfig) -> Result<(i64, String)> {
+pub(super) async fn exec(engine: &Engine, id: &str, config: ExecConfig) -> Result<(i64, String)> {
     let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
     let exec = engine.client.create_exec(id, config).await.map_err(failure)?.id;
     let mut tail = Vec::new();

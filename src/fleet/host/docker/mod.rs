@@ -7,7 +7,8 @@
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
 //! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
 //! `save_log` keeps the end of one. `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
-//! `bindings` has the addresses of published ports.
+//! `bindings` has the addresses of published ports. `store_ports` opens the port of `x-store`.
+//! `roles` checks which copies are primaries: `role_probe` runs the test, and `role_state` interprets its results.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -26,12 +27,17 @@ mod measure;
 mod observe;
 mod replaced;
 mod request;
+mod role_probe;
+mod role_state;
+mod roles;
 mod runtime;
 mod save_log;
 mod serving;
+mod store_ports;
 mod sweep;
 mod take_over;
 mod usage;
 mod watch;
 
 pub use runtime::{Docker, DockerOptions};
+pub use store_ports::{StorePorts, StoreUser};

@@ -89,9 +89,16 @@ pub(super) fn check_version(template: &Template, api: u32) -> Result {
 }
 
 /// The alias keeps the instance's name valid whatever the container is called when it joins.
-pub(super) fn endpoint(endpoint: &Endpoint, instance: &str) -> Result<EndpointSettings> {
+pub(super) fn endpoint(
+    endpoint: &Endpoint,
+    instance: &str,
+    number: &str,
+) -> Result<EndpointSettings> {
     let mut settings: EndpointSettings = decode(&endpoint.settings)?;
     let aliases = settings.aliases.get_or_insert_default();
+    for alias in &mut *aliases {
+        *alias = alias.replace(fleet_types::SLOT, number);
+    }
     if endpoint.network != "bridge" && !aliases.iter().any(|alias| alias == instance) {
         aliases.insert(0, instance.to_owned());
     }
@@ -121,9 +128,10 @@ pub(super) fn build(
     notes.unmounted.clone_from(&findings.inherited);
     notes.unmounted.retain(|target, _| !notes.anonymous.contains(target));
     let count = if findings.api < SEVERAL_NETWORKS { 1 } else { usize::MAX };
+    let number = creation.number.to_string();
     let endpoints = template.endpoints.iter().take(count);
-    let endpoints =
-        endpoints.map(|wanted| Ok((wanted.network.clone(), endpoint(wanted, creation.instance)?)));
+    let endpoints = endpoints
+        .map(|wanted| Ok((wanted.network.clone(), endpoint(wanted, creation.instance, &number)?)));
     let endpoints_config = Some(endpoints.collect::<Result<_>>()?);
     body.networking_config = Some(NetworkingConfig { endpoints_config });
     (body.image, body.host_config) = (Some(findings.image.clone()), Some(host));
@@ -156,7 +164,7 @@ pub(super) fn build(
         set(name, "");
     }
     if !is_one_off {
-        set(labels::COMPOSE_NUMBER, &creation.number.to_string());
+        set(labels::COMPOSE_NUMBER, &number);
     }
     if creation.predecessor.is_some() {
         set(labels::COMPOSE_REPLACE, &format!("{}-{}", service(template), creation.number));

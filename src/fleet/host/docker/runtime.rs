@@ -26,6 +26,7 @@ use super::engine::{Engine, Result, failure, is_conflict};
 use super::files::Folders;
 use super::measure::Meter;
 use super::observe::{Observed, WritableFile, anonymous_volumes, label};
+use super::store_ports::StorePorts;
 use super::sweep::Sweeper;
 use super::watch::Cache;
 use super::{hooks, observe};
@@ -59,6 +60,8 @@ pub struct DockerOptions {
     pub node_name: String,
     /// The networks of the cluster, if this host takes part in them.
     pub overlay: Option<Overlay>,
+    /// What serves the containers with `x-store`.
+    pub store_ports: Option<StorePorts>,
     /// Says without a request whether the Engine runs. systemd starts a stopped one at any connection.
     pub engine_runs: Option<fn() -> bool>,
     /// For how long nothing must have needed an image until it is removed. With `None`, none is.
@@ -206,6 +209,13 @@ impl Docker {
         found(stopped).map(drop).map_err(failure)
     }
 
+    /// Opens or closes the port of `x-store` in a container. `found` is `None` if the container is gone.
+    pub(super) async fn follow_store(&self, id: &str, found: Option<&ContainerInspectResponse>) {
+        if let Some(ports) = &self.options.store_ports {
+            ports.follow(id, found).await;
+        }
+    }
+
     async fn wait_for_names(&self, engine: &Engine, id: &str) -> Result {
         let Some(overlay) = &self.options.overlay else { return Ok(()) };
         let networks = engine.inspect(id).await?.and_then(|found| found.network_settings?.networks);
@@ -235,6 +245,16 @@ impl Runtime for Docker {
 
     async fn listeners(&self, id: &str) -> Option<BTreeSet<u16>> {
         self.read_listeners(id).await
+    }
+
+    async fn check_roles(&self) -> std::convert::Infallible {
+        self.keep_checking_roles().await
+    }
+
+    async fn execute(&self, id: &str, command: &[String]) -> Result<i64> {
+        let config =
+            bollard::models::ExecConfig { cmd: Some(command.to_vec()), ..Default::default() };
+        Ok(hooks::exec(&*self.engine().await?, id, config).await?.0)
     }
 
     async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
@@ -309,6 +329,7 @@ impl Runtime for Docker {
         self.deliver(&folders, &container.project, template, (&mounted, true)).await?;
         self.note_nested(&folders, found.mounts.as_deref().unwrap_or_default()).await?;
         join_networks(&engine, &found, template).await?;
+        self.follow_store(id, Some(&found)).await;
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));
         started.map_err(failure)?;

@@ -233,6 +233,7 @@ impl Docker {
     /// Tells the balancer the state of all copies. The cache must have all containers.
     pub(super) fn announce(&self, cache: &Cache) {
         let Some(overlay) = &self.options.overlay else { return };
+        overlay.set_roles(cache.roles.all());
         overlay.set_bindings(
             cache.containers.iter().map(|(id, observed)| (id.as_str(), &observed.wiring.bindings)),
         );

@@ -24,6 +24,7 @@ use super::files::Changes;
 use super::observe;
 use super::observe::{Observed, Outage};
 use super::replaced::Replacements;
+use super::roles::Roles;
 use super::runtime::Docker;
 use super::serving::Serving;
 use super::usage::Usage;
@@ -70,6 +71,7 @@ pub(super) struct Cache {
     /// Whether all containers have been inspected once.
     pub(super) is_complete: bool,
     pub(super) serving: Serving,
+    pub(super) roles: Roles,
     /// What was last reported of the published ports.
     pub(super) ports: PortReport,
     /// The containers to inspect, each with the number of its last mark.
@@ -90,7 +92,7 @@ pub(super) struct Cache {
     replaced: Replacements,
     pub(super) sizes: Sizes,
     /// Whether `changed` has something to report.
-    has_news: bool,
+    pub(super) has_news: bool,
     /// Whether `engine_runs` has ever seen the Engine. It doesn't see one with other options.
     has_run: bool,
     ticked: Instant,
@@ -110,6 +112,7 @@ impl Cache {
             containers: BTreeMap::new(),
             is_complete: false,
             serving: Serving::default(),
+            roles: Roles::default(),
             ports: PortReport::default(),
             outdated: BTreeMap::new(),
             marks: 0,
@@ -192,6 +195,7 @@ impl Cache {
         let changed = observed.notes.writable.iter().find(|file| self.files.is_changed(file));
         let changed = changed.map(|file| format!("has changed {}", file.name));
         container.report.keeps_data = changed.or(container.report.keeps_data);
+        container.report.role = self.roles.reported(&container.report);
         container.report.replaced_path =
             observed.root.as_deref().and_then(|root| self.replaced.path(root));
         container
@@ -302,6 +306,7 @@ impl Docker {
         }
         cache.check_files();
         cache.is_complete = true;
+        cache.start_role_checks();
         self.announce(&cache);
         Ok(self.reports(&mut cache))
     }
@@ -359,6 +364,7 @@ impl Docker {
         outage: Option<Outage>,
     ) -> Result {
         let found = engine.inspect(&id).await?.filter(|found| self.is_own(found));
+        self.follow_store(&id, found.as_ref()).await;
         let mut cache = self.cache.lock();
         if cache.outdated.get(&id) == Some(&mark) {
             cache.outdated.remove(&id);
@@ -373,6 +379,7 @@ impl Docker {
             && !self.folders(&observed.container).has_secrets();
         observed.container.was_interrupted =
             lacks_secrets || observed.was_interrupted(before.as_ref(), outage);
+        self.note_run(&mut cache.roles, &observed.container);
         cache.containers.insert(id, observed);
         Ok(())
     }

@@ -227,6 +227,7 @@ impl<'a> Keeper<'a> {
             served.lacks_image = outcome.is_err().then(|| entry.image.clone());
             served.is_pulling = outcome.is_err() && self.pulled.1.is_none();
             if outcome.is_ok() {
+                self.report_image().await;
                 container.remove().await?;
                 container.create(&entry.image).await?;
                 current = container.inspect().await?;
@@ -312,6 +313,14 @@ impl<'a> Keeper<'a> {
         let path = self.host.folder.clone();
         Ok(on_disk(move || if path.exists() { std::fs::remove_dir_all(path) } else { Ok(()) })
             .await?)
+    }
+
+    /// Takes the report of a missing image back at once, because a busy host needs long for the rest of its pass.
+    async fn report_image(&mut self) {
+        if let Some(last) = self.reported.clone().filter(|last| last.lacks_image.is_some()) {
+            let served = Served { lacks_image: None, is_pulling: false, problem: None, ..last };
+            drop(timeout(LOOK_INTERVAL, self.report(Some(served))).await);
+        }
     }
 
     /// Reads the store each time, because a restore may have taken the last report back.

@@ -120,7 +120,7 @@ impl Machine {
     }
 
     pub(super) fn create(&mut self, creation: Creation<'_>) -> Result<String, RuntimeError> {
-        let program = Program::of(creation.template)?;
+        let program = Program::of(creation.template)?.of_copy(creation.number);
         if !self.images.contains(&creation.template.image.id) {
             return Err(RuntimeError::NoImage("the host lacks the image".to_owned()));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fleet_types::api::Definition;
 use fleet_types::template::Template;
-use fleet_types::{Image, Restart, Service};
+use fleet_types::{Image, Restart, SLOT, Service, Volume, VolumePattern};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -47,13 +47,29 @@ impl Program {
             stop_seconds: u32::try_from(seconds).unwrap_or(u32::MAX),
             ..Service::default()
         };
-        service.placement.volumes.clone_from(&self.volumes);
+        for name in &self.volumes {
+            if name.contains(SLOT) {
+                service
+                    .placement
+                    .copy_volumes
+                    .insert(VolumePattern(name.clone()), Volume::default());
+            } else {
+                service.placement.volumes.insert(name.clone());
+            }
+        }
         service.placement.stays = self.keeps_data();
         let mut template = Template { image, ..Template::default() };
         if let Ok(Value::Object(request)) = serde_json::to_value(self) {
             template.request = request;
         }
         Definition { service, template, credentials: None }
+    }
+
+    /// The program with the names that its volumes have for one copy.
+    #[must_use]
+    pub fn of_copy(&self, number: u32) -> Self {
+        let volumes = self.volumes.iter().map(|name| VolumePattern(name.clone()).name(number));
+        Self { volumes: volumes.collect(), ..self.clone() }
     }
 
     pub(super) fn of(template: &Template) -> Result<Self, RuntimeError> {

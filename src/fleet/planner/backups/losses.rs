@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fleet_types::backups::{Machine, Part};
+use fleet_types::backups::{Machine, Part, copy_to_restore};
 use fleet_types::template::Template;
 use fleet_types::{OwnData, Project, State};
 
@@ -33,6 +33,8 @@ pub struct LostService {
     pub service: String,
     /// That machine.
     pub machine: Machine,
+    /// The number of the copy that comes back first, if each had its own volumes and all of them are lost.
+    pub copy: Option<u32>,
     /// The volumes and paths that it lacks.
     pub parts: BTreeSet<Part>,
     /// The kind of data that its lost copy had for itself.
@@ -124,6 +126,7 @@ fn lost_service(
         })?;
         gone(host, copy.host_id.as_ref())
     });
+    let of_copy = of_copy.filter(|_| !service.has_copy_volumes() || service.replicas <= 1);
     let own_data =
         of_copy.as_ref().map(|_| service.placement.stays_for.unwrap_or(OwnData::Anonymous));
     let bound = template
@@ -132,16 +135,25 @@ fn lost_service(
         .filter(|(name, own)| folder_of(&own.options).is_some() && of_volume(name).is_some());
     let lacks_paths =
         of_home.is_some() || bound.clone().next().is_some() || own_data == Some(OwnData::Named);
-    let machine = service.placement.volumes.iter().find_map(of_volume).or(of_home).or(of_copy)?;
+    // A backup must not take the place of the data that another copy still has, even on a host that is down.
+    let of_all_copies = copy_to_restore(state, &format!("{project}/{name}"))
+        .map(|copy| copy.host)
+        .filter(|host| host.is_gone(state));
+    let copy = of_all_copies.is_some().then_some(1);
+    let machine = service.placement.volumes.iter().find_map(of_volume);
+    let machine = machine.or(of_all_copies).or(of_home).or(of_copy)?;
     let mut parts = parts(template);
-    parts.retain(|part| {
-        if let Part::Volume(name) = part { of_volume(name).is_some() } else { lacks_paths }
+    parts.retain(|part| match part {
+        _ if part.is_per_copy() => copy.is_some(),
+        Part::Volume(name) => of_volume(name).is_some(),
+        _ => lacks_paths,
     });
     let read = mounted_paths(template).filter(|(_, is_written)| lacks_paths && !is_written);
     Some(LostService {
         project: project.to_owned(),
         service: name.to_owned(),
         machine,
+        copy,
         parts,
         own_data,
         read_paths: read.map(|(path, _)| path.to_owned()).collect(),

@@ -1,11 +1,12 @@
 //! Decides all about the backups of services. [`fleet_types::backups`] explains them.
 //!
 //! `repositories` says where a backup goes and which ones are missing, and `retention` which ones are deleted. `selection`
-//! chooses the backups for a restore, and `restore` makes its plan.
+//! chooses the backups for a restore, and `restore` makes its plan. `copies` adds what a replicating service needs.
 //!
 //! `losses` finds what is lost with a host, and `recovery` chooses the new one. The controller restores the data first, and
 //! then writes all records in one transaction. Until then the services wait, so an interrupted recovery can be repeated.
 
+mod copies;
 mod losses;
 mod recovery;
 mod repositories;
@@ -13,6 +14,7 @@ mod restore;
 mod retention;
 mod selection;
 
+pub use copies::{consequences, outdated_keys, start_from_copy};
 pub use losses::{Loss, LostService, losses, parts};
 pub use recovery::Recovery;
 pub use repositories::{NoPlace, choose_place, has_last, missing, new_place, next_number};

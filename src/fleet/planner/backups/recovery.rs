@@ -6,6 +6,7 @@ use fleet_types::backups::{Machine, Part, Recovered, Saved};
 use fleet_types::volumes::Transfer;
 use fleet_types::{Goal, OwnData, State, VolumeHost};
 
+use super::copies::start_from_copy;
 use super::losses::{Loss, LostService};
 use crate::commands::{Refusal, refuse};
 use crate::plan::check_host;
@@ -51,12 +52,19 @@ impl<'a> Recovery<'a> {
 
     /// The named volumes that come back.
     pub fn volumes(&self) -> BTreeSet<String> {
-        let parts = self.backups.iter().flat_map(|(_, saved)| &saved.parts);
-        parts
-            .filter_map(
-                |(part, _)| if let Part::Volume(name) = part { Some(name.clone()) } else { None },
-            )
-            .collect()
+        let all = self.backups.iter();
+        all.flat_map(|(lost, saved)| {
+            saved.parts.iter().filter_map(|(part, _)| part.volume_of(lost.copy))
+        })
+        .collect()
+    }
+
+    /// The services that start from one restored copy, each with the number of that.
+    pub fn copies(&self) -> BTreeMap<String, u32> {
+        let all = self.backups.iter();
+        let per_copy =
+            all.filter(|(_, saved)| saved.parts.iter().any(|(part, _)| part.is_per_copy()));
+        per_copy.filter_map(|(lost, _)| Some((lost.name(), lost.copy?))).collect()
     }
 
     /// The time of the backup from which a part comes.
@@ -122,6 +130,8 @@ impl<'a> Recovery<'a> {
     pub fn hosts(&self, state: &State) -> Result<Vec<Machine>, Refusal> {
         let returning = self.loss.services.iter().filter(|lost| self.lacking(lost).is_empty());
         let services: BTreeSet<_> = returning.map(LostService::name).collect();
+        // Of a replicating service, only the copy with these volumes has to fit.
+        let of_copies = if self.copies().is_empty() { BTreeSet::new() } else { self.volumes() };
         let (mut fitting, mut why) = (Vec::new(), "no other host is up".to_owned());
         let all = state.hosts.keys().filter_map(|name| Machine::named(state, name));
         for host in all.filter(|host| host.is_ready(state) && !state.is_drained(&host.name)) {
@@ -129,6 +139,7 @@ impl<'a> Recovery<'a> {
             self.apply(&mut after, &host);
             let transfer = Transfer {
                 services: services.clone(),
+                volumes: of_copies.clone(),
                 to: host.name.clone(),
                 ..Transfer::default()
             };
@@ -151,8 +162,8 @@ impl<'a> Recovery<'a> {
         };
         let services = projects().filter_map(|(lost, project)| project.services.get(&lost.service));
         let has_volume = services
-            .flat_map(|own| &own.placement.volumes)
-            .any(|volume| state.has_volume(host, volume));
+            .flat_map(|own| own.placement.volumes.iter().cloned().chain(own.volumes_of_copy(1)))
+            .any(|volume| state.has_volume(host, &volume));
         let is_home = projects().any(|(_, project)| project.home == host);
         let copies = state
             .assignments
@@ -179,11 +190,16 @@ impl<'a> Recovery<'a> {
                 .map(|lost| &lost.machine.name)
         };
         for volume in self.volumes() {
-            if let Some(former) = former(&volume).filter(|former| **former != to.name) {
+            let recorded = state.volumes.get(&volume).map(|record| &record.host);
+            if let Some(former) = former(&volume).or(recorded).filter(|former| **former != to.name)
+            {
                 state.transfers.leave(former, [volume.clone()]);
             }
             let record: &mut VolumeHost = state.volumes.entry(volume).or_default();
             (record.host, record.id) = (to.name.clone(), to.id.clone());
+        }
+        for (name, number) in self.copies() {
+            start_from_copy(state, &name, number);
         }
         let names: BTreeSet<_> =
             self.loss.services.iter().map(|lost| &lost.project).chain(&self.loss.homes).collect();

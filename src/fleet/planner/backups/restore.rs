@@ -5,10 +5,12 @@ use std::path::{Component, Path};
 
 use fleet_types::State;
 use fleet_types::backups::{
-    Choice, Part, RestorePlan, RestoreRequest, RestoreStep, Saved, deployed, host_of,
+    Choice, Part, RestorePlan, RestoreRequest, RestoreStep, Saved, copy_to_restore, deployed,
+    host_of,
 };
 use fleet_types::template::Template;
 
+use super::copies::consequences;
 use super::losses::parts;
 use super::selection::{NoRestore, by_id, select};
 use crate::mounts::{MountedPart, mounted_parts, mounted_paths};
@@ -138,7 +140,9 @@ impl Restorer<'_> {
                 !mounted.contains(part) || !here().any(|step| step.saved.has(part))
             });
             if !saved.parts.is_empty() {
+                let copy = self.choose_copy(plan, name, &saved)?;
                 plan.steps.push(RestoreStep {
+                    copy,
                     service: name.to_owned(),
                     host: host.clone(),
                     saved,
@@ -147,6 +151,34 @@ impl Restorer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The copy that gets a backup, if each has its own volumes.
+    fn choose_copy(
+        &self,
+        plan: &mut RestorePlan,
+        name: &str,
+        saved: &Saved,
+    ) -> Result<Option<u32>, NoRestore> {
+        let state = self.state;
+        let copy = copy_to_restore(state, name);
+        let Some(copy) = copy.filter(|_| saved.parts.iter().any(|(part, _)| part.is_per_copy()))
+        else {
+            return Ok(None);
+        };
+        let mut volumes =
+            saved.parts.iter().filter_map(|(part, _)| part.volume_of(Some(copy.number)));
+        if self.request.path.is_some() {
+            return Err(NoRestore::PathOfCopy(name.to_owned()));
+        } else if let Some(volume) =
+            volumes.find(|volume| state.transfers.is_leftover(&copy.host.name, volume))
+        {
+            return Err(NoRestore::Leftover(copy.host.name, volume));
+        }
+        let notes = consequences(state, name, copy.number)?;
+        plan.notes.retain(|note| !notes.contains(note));
+        plan.notes.extend(notes);
+        Ok(Some(copy.number))
     }
 
     /// The step for one path in the container. A relative path begins at the top of the only part.

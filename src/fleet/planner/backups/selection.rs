@@ -35,6 +35,18 @@ pub enum NoRestore {
     NeedsService,
     #[error("the host of {0} is gone, so -path needs -to")]
     PathOfLost(String),
+    #[error("the copies of {0} would differ afterwards, so -path needs -to")]
+    PathOfCopy(String),
+    #[error(
+        "{0} has no x-primary, so its other copies may not fill from a restored one; -to writes the backup to a folder"
+    )]
+    MayBeShards(String),
+    #[error(
+        "other services have x-store too, so the x-backup of {0} needs \"keys\" with the prefix of its own keys"
+    )]
+    SharedKeys(String),
+    #[error("{0} has not yet renamed its old {1}")]
+    Leftover(String, String),
 }
 
 /// The backup whose id begins like this. A copy of a repository has the same ids.

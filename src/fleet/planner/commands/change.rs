@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::{Change, Definition, Deployment};
 use fleet_types::ingress::{Route, Tls, check_claims, inspect};
-use fleet_types::limits::{CONTAINERS_A_PROJECT_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX};
+use fleet_types::limits::{
+    CONTAINERS_A_PROJECT_MAX, COPIES_WITH_VOLUMES_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX,
+};
 use fleet_types::outcome::Expectation;
 use fleet_types::{Autoscale, Goal, Health, Phase, Project, Service, State};
 use record::{Raw, Record};
 use sha2::{Digest as _, Sha256};
 
 use super::refusal::{Refusal, refuse};
+use super::release::fallback;
 use super::{history, home};
 
 /// A project after a command.
@@ -92,12 +95,16 @@ pub fn apply(
                 .retain(|volume, _| only.as_ref().is_none_or(|only| only.contains(volume)));
         }
     }
+    super::release::begin(state.projects.get(name), &mut project, change);
     super::held_files::hold((state.projects.get(name), &mut project), change, &mut blobs, given);
     if !project.is_ending {
+        let blob = |id: &str| blobs.get(id).cloned().or_else(|| (given.blob)(id));
+        super::copy_volumes::inherit(state, name, &mut project, blob);
         tidy(state, name, &mut project);
     }
     if matches!(change, Change::Up(_) | Change::Scale(_) | Change::Rollback(_)) {
         validate(state, name, &project)?;
+        super::copy_volumes::validate(state, name, &project)?;
     }
     // `run` sends its dependencies too, and may come after `scale`.
     let is_run = matches!(change, Change::Up(it) if it.services.values().any(|definition| definition.service.one_off_of.is_some()));
@@ -178,22 +185,6 @@ fn working<'a>(state: &'a State, name: &str) -> BTreeSet<&'a str> {
     services
 }
 
-/// The version to which an update from `old` to `new` goes back if it fails.
-fn fallback(old: &Service, new: &Service, works: bool) -> Option<Box<Service>> {
-    let identity = |service: &Service| {
-        (
-            service.template.clone(),
-            service.recreated,
-            service.is_singleton,
-            service.container_name.clone(),
-        )
-    };
-    let is_update = identity(old) != identity(new) && (works || old.is_restoring);
-    let settled =
-        || Service { is_restoring: false, has_worked: false, setback: None, ..old.clone() };
-    old.previous.clone().or_else(|| is_update.then(settled).map(Box::new))
-}
-
 fn up(
     project: &mut Project,
     deployment: &Deployment,
@@ -232,6 +223,9 @@ fn up(
             let keeps_data = has_data && !deployment.recreate.contains(name);
             new.restored_on =
                 old.restored_on.clone().filter(|_| keeps_data && !working.contains(name.as_str()));
+            new.restored_copy = old
+                .restored_copy
+                .filter(|_| new.has_copy_volumes() && !deployment.recreate.contains(name));
         }
         if deployment.recreate.contains(name) {
             new.recreated = revision;
@@ -298,15 +292,23 @@ pub(super) fn blob_id(salt: &str, blob: &Raw) -> String {
     format!("{:032x}", hash.iter().take(16).fold(0_u128, |id, byte| id << 8 | u128::from(*byte)))
 }
 
-/// Forgets what no service and no container refers to. `down -v` must not delete a volume that the
+/// Lists the volumes of single copies, and forgets what no service and no container refers to. `down -v` must not delete a volume that the
 /// project has given up.
 fn tidy(state: &State, name: &str, project: &mut Project) {
     let Project { services, volumes, purged, .. } = project;
     let users = || {
         services.values().flat_map(|service| [Some(service), service.previous.as_deref()]).flatten()
     };
-    let used: BTreeSet<_> = users().flat_map(|service| &service.placement.volumes).collect();
+    let used: BTreeSet<_> = users().flat_map(Service::all_volumes).collect();
     volumes.retain(|volume, _| used.contains(volume));
+    for service in users() {
+        for (pattern, volume) in &service.placement.copy_volumes {
+            // `up` sends the first one, and a rollback keeps it external.
+            let first = volumes.get(&pattern.name(1)).unwrap_or(volume).clone();
+            let numbers = 1..=service.replicas.min(COPIES_WITH_VOLUMES_MAX);
+            volumes.extend(numbers.map(|number| (pattern.name(number), first.clone())));
+        }
+    }
     let assignments = state.assignments.get(name).into_iter().flat_map(BTreeMap::values);
     let instances = assignments.flat_map(|assignment| assignment.instances.values());
     let with_containers: BTreeSet<_> = instances.map(|instance| &instance.service).collect();

@@ -39,6 +39,8 @@ fn defined(service: &Service) -> Service {
         restarted: 0,
         recreated: 0,
         restored_on: None,
+        restored_copy: None,
+        release: None,
         previous: None,
         has_worked: false,
         is_restoring: false,
@@ -48,7 +50,7 @@ fn defined(service: &Service) -> Service {
 }
 
 /// Whether two services come from the same lines of a file, and have the same image.
-fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
+pub(super) fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
     let essence = |service: &Service| Service {
         image: Image::default(),
         credentials: None,
@@ -185,6 +187,7 @@ pub(super) fn restore(
             restarted: old.restarted,
             recreated: old.recreated,
             restored_on: old.restored_on.clone(),
+            restored_copy: old.restored_copy,
             is_restoring: true,
             ..service.clone()
         };

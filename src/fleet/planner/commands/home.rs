@@ -69,6 +69,11 @@ pub(super) fn move_originals(
             has_changed = true;
         }
         if has_changed {
+            // The new template must not count as an unfinished update from the version before.
+            if service.awaits_release() {
+                service.previous = None;
+                service.release = None;
+            }
             let raw = Raw::of(&template);
             service.template = blob_id(&project.salt, &raw);
             blobs.insert(service.template.clone(), raw);

@@ -5,10 +5,12 @@
 
 mod brought_home;
 mod change;
+mod copy_volumes;
 mod held_files;
 mod history;
 mod home;
 mod refusal;
+mod release;
 mod rollback_effects;
 mod route_changes;
 

@@ -68,7 +68,7 @@ fn losses<'a>(
     let ports = old.placement.ports.iter().filter(|port| !new.placement.ports.contains(port));
     let ports = ports.map(|port| format!("{}/{}", port.number, port.protocol));
     all.extend(ports.map(|port| (port, Lack::Port(version, name))));
-    let volumes = old.placement.volumes.difference(&new.placement.volumes);
+    let volumes = old.all_volumes().into_iter().filter(|volume| !new.uses_volume(volume));
     all.extend(volumes.map(|volume| (format!("mount of {volume}"), Lack::Mount(version, name))));
     all
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use fleet_types::Service;
 
+use super::copy_pins::ServicePins;
 use super::fit::{Loads, admits, has_room};
 use super::gathering::Gathering;
 use super::view::{Placed, PlanningView, mix};
@@ -49,6 +50,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
         (name, service): (&'a str, &'a Service),
         loads: &mut Loads<'a>,
         seed: u64,
+        pins: &ServicePins<'_, 'a>,
     ) -> Self {
         let mut chooser = Self {
             view,
@@ -64,6 +66,11 @@ impl<'s, 'a> Chooser<'s, 'a> {
         let counts = |copy: &&Placed<'_>| !view.may_abandon(copy) && copy.instance.run.is_none();
         for placed in view.copies(name).iter().filter(counts) {
             chooser.count(placed.host);
+        }
+        // These copies have data, and get their containers there.
+        let returning = pins.own.iter().filter(|(number, _)| view.copy(name, **number).is_none());
+        for host in returning.filter_map(|(_, pin)| pin.host) {
+            chooser.count(host);
         }
         if service.placement.gathers() && chooser.copies_by_host.is_empty() {
             chooser.gathering = Some(Gathering::of(view, loads, seed));
@@ -166,7 +173,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
         let farthest = if self.service.replicas > 1 { 1 } else { usize::MAX };
         let distance = self.gathering.map_or(0, |gathering| gathering.place(host).min(farthest));
         let rank = Rank {
-            copies: if placement.packs { 0 } else { copies },
+            copies: if placement.packs && !self.service.has_copy_volumes() { 0 } else { copies },
             is_away_from_home: !placement.ports.is_empty() && host != self.view.project.home,
             distance: if copies == 0 { distance } else { 0 },
             fullness: if placement.packs { u64::MAX - fullness } else { fullness },

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fleet_types::{Condition, Dependency, Goal, Health, Phase, Service, Standing, Wanted};
 
+use super::roles::primary;
 use super::view::{Placed, PlanningView};
 use crate::reasons::{Awaited, DependencyFailure};
 
@@ -92,7 +93,10 @@ fn of_dependency<'a>(
         return Gate::Blocked(DependencyFailure::Blocked(why));
     }
     let least = service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min);
-    let wanted = if service.is_global { 0 } else { least as usize };
+    // A service with a primary does its work without the copies of a lost host.
+    let has_primary = service.primary.is_some() && primary(view, name).is_some();
+    let is_elastic = service.is_global || has_primary;
+    let wanted = if is_elastic { 0 } else { least as usize };
     if copies.len() < wanted || service.is_global && progress.is_none() {
         let is_unplaced =
             progress.is_some_and(|progress| progress.unplaced_services.contains(name));
@@ -102,8 +106,13 @@ fn of_dependency<'a>(
             waiting
         };
     }
-    let counts = |placed: &&Placed<'_>| !service.is_global || placed.standing == Standing::Up;
-    worst(copies.iter().filter(counts).map(|placed| {
+    let counts = |placed: &&Placed<'_>| !is_elastic || placed.standing == Standing::Up;
+    let needs_primary = service.primary.is_some()
+        && condition == Condition::Healthy
+        && service.goal == Goal::Running
+        && !copies.is_empty();
+    let of_role = (needs_primary && !has_primary).then_some(Gate::Waiting(Awaited::Primary(name)));
+    let of_copies = copies.iter().filter(counts).map(|placed| {
         if service.goal == Goal::Created {
             let exists = placed.is_order_done() && !placed.report.id.is_empty();
             return if exists { Gate::Open } else { waiting };
@@ -124,7 +133,8 @@ fn of_dependency<'a>(
             Ok(true) => Gate::Open,
             Ok(false) => waiting,
         }
-    }))
+    });
+    worst(of_role.into_iter().chain(of_copies))
 }
 
 /// Whether a container that was started meets a condition. An error says why it won't.

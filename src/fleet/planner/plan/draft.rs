@@ -71,6 +71,8 @@ pub(super) struct Draft<'a> {
     pub is_dry_run: bool,
     /// Whether a dependency that is on its way counts as ready. A dry run of a long chain sets this.
     pub skips_waits: bool,
+    /// The containers whose handover this plan has asked for or looked at.
+    pub handovers: BTreeSet<String>,
     random: u64,
     /// The grace period of the command that is being carried out.
     timeout: Option<u32>,
@@ -85,7 +87,15 @@ impl<'a> Draft<'a> {
         });
         let mut timeout = record.and_then(|record| record.timeout);
         plan.progress.is_past_timeout = timeout.take_if(|_| is_over).is_some();
-        Self { state, plan, is_dry_run, skips_waits: false, random: mix(seed, project), timeout }
+        Self {
+            state,
+            plan,
+            is_dry_run,
+            skips_waits: false,
+            handovers: BTreeSet::new(),
+            random: mix(seed, project),
+            timeout,
+        }
     }
 
     /// A number that follows from the seed, and is never 0.
@@ -114,6 +124,7 @@ impl<'a> Draft<'a> {
     pub(super) fn order(&mut self, host: &str, name: &str, mut instance: Instance) {
         instance.order = self.random();
         instance.options.timeout = self.timeout;
+        instance.rollout.handover = None;
         if instance.wanted == Wanted::Run {
             instance.history.has_run = true;
             instance.history.resumes = false;
@@ -145,8 +156,8 @@ impl<'a> Draft<'a> {
     pub(super) fn has_data(&self, service: &str) -> bool {
         let project = self.state.projects.get(&self.plan.project);
         project.and_then(|project| project.services.get(service)).is_some_and(|service| {
-            let Placement { home, stays, volumes, .. } = &service.placement;
-            !service.is_global && (home.is_some() || stays.is_some() || !volumes.is_empty())
+            let Placement { home, stays, .. } = &service.placement;
+            !service.is_global && (home.is_some() || stays.is_some() || service.has_volumes())
         })
     }
 

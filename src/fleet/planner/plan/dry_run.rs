@@ -2,7 +2,8 @@
 
 use fleet_types::api::{Action, Decision};
 use fleet_types::{
-    Health, Instance, Phase, Report, RolloutStatus, Standing, State, Status, Wanted,
+    HandoverResult, Health, Instance, Phase, Report, Role, RolloutStatus, Standing, State, Status,
+    Wanted,
 };
 
 use super::draft::Plan;
@@ -60,6 +61,50 @@ pub(crate) fn carry_out(state: &mut State, plan: &Plan) -> bool {
                 has_changed = true;
             }
         }
+    }
+    let electing = project.services.iter().filter(|(_, service)| service.primary.is_some());
+    for service in electing.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        has_changed |= elect(state, &plan.project, &service);
+    }
+    has_changed
+}
+
+/// Lets each handover of a service succeed, and makes a copy the primary if none is. Returns whether a role changes.
+fn elect(state: &mut State, project: &str, service: &str) -> bool {
+    let mut copies = Vec::new();
+    let statuses = state.statuses.get_mut(project).into_iter().flatten();
+    for (host, status) in statuses.filter(|(host, _)| state.live.contains(*host)) {
+        let assignment = state.assignments.get(project).and_then(|all| all.get(host));
+        copies.extend(status.reports.iter_mut().filter_map(|(name, report)| {
+            let instance = assignment?.instances.get(name)?;
+            (instance.service == service).then_some((instance, report))
+        }));
+    }
+    for (instance, report) in &mut copies {
+        if let Some(asked) = &instance.rollout.handover
+            && report.handover.as_ref().is_none_or(|result| result.id != asked.id)
+        {
+            report.handover = Some(HandoverResult { id: asked.id, error: None });
+            report.role = None;
+        }
+    }
+    copies.sort_by_key(|(instance, report)| {
+        (
+            report.phase != Phase::Running,
+            !report.is_primary(),
+            instance.rollout.handover.is_some(),
+            instance.number,
+        )
+    });
+    let mut has_changed = false;
+    for (at, (_, report)) in copies.into_iter().enumerate() {
+        let role = match report.phase {
+            Phase::Running if report.is_primary() => report.role,
+            Phase::Running if at == 0 => Some(Role::Primary { term: 1 }),
+            Phase::Running => Some(Role::Replica),
+            _ => None,
+        };
+        has_changed |= std::mem::replace(&mut report.role, role) != role;
     }
     has_changed
 }

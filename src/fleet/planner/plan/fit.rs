@@ -118,6 +118,9 @@ pub(super) fn suits<'a>(
             return Err(Unfit::Constraint(constraint));
         }
     }
+    if service.is_replicating() && !record.knows_replication {
+        return Err(Unfit::OldRelease);
+    }
     let is_old = |name: &&String| state.transfers.is_leftover(host, name);
     if let Some(name) = service.placement.volumes.iter().find(is_old) {
         return Err(Unfit::OldData(name));

@@ -210,7 +210,10 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             Missing { name: service.container(view.name, name, number), number, instead_of: None };
         let decided = self.draft.plan.decisions.len();
         // The last host has the image, and what a run has written to its folders.
-        match last.map(|last| last.host).filter(|host| self.pin.is_none() && self.has_place(host)) {
+        match last
+            .map(|last| last.host)
+            .filter(|host| self.pins.shared.is_none() && self.has_place(host))
+        {
             Some(host) => {
                 self.loads.of(host).add(name, service);
                 self.create(&container, host, WhyHere::LastRun);

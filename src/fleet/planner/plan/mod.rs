@@ -9,11 +9,13 @@
 //! | `planner` | the entrance: [`plan`] |
 //! | `view`, `draft` | a project as it is; the plan that grows |
 //! | `pins` | which services stay together, and the host to which their data binds them |
+//! | `copy_pins` | the same for a copy that has volumes of its own |
+//! | `roles` | that a primary changes last, and hands its role over first |
 //! | `fit`, `choose` | whether a host fits a service; the best one |
 //! | `gathering` | the host on which a project stays together |
 //! | `identity` | which machines have the data of a project from an earlier release |
 //! | `dependencies` | whether the dependencies of a service let it start |
-//! | `service` | the containers that a service gets and loses |
+//! | `service`, `global` | the containers that a service gets and loses |
 //! | `update`, `replace`, `updater` | the next order of a container that stays on its host |
 //! | `progress`, `update_outcome` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
@@ -23,11 +25,13 @@
 //! | `dry_run` | all steps of a change, for `--dry-run` |
 
 mod choose;
+mod copy_pins;
 mod dependencies;
 mod draft;
 mod dry_run;
 mod fit;
 mod gathering;
+mod global;
 mod healing;
 mod identity;
 mod jobs;
@@ -38,6 +42,7 @@ mod progress;
 mod rebalance;
 mod removal;
 mod replace;
+mod roles;
 mod scaling;
 mod service;
 mod update;
@@ -55,4 +60,4 @@ pub use planner::plan;
 #[cfg(test)]
 pub(crate) use view::mix;
 pub use volumes::{User, log_transfer, users};
-pub(crate) use volumes::{check_host, companions, have_stopped};
+pub(crate) use volumes::{can_refill, check_host, companions, have_stopped};

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Service, Standing, State, VolumeHost};
 
+use super::copy_pins;
 use super::fit::{Load, Loads, admits, has_room, suits};
 use super::gathering::Gathering;
 use super::view::{Placed, PlanningView, mix};
@@ -105,7 +106,9 @@ fn demanded_host<'a>(
 ) -> Result<Option<Demanded<'a>>, PinReason<'a>> {
     let mut demands: Vec<Demanded<'a>> = Vec::new();
     for &(name, service) in group {
-        for volume in volumes(view, service) {
+        // A group has only one host, so the first copy stands for all.
+        let own = copy_pins::volumes(view, service, 1).filter(|_| is_together);
+        for volume in volumes(view, service).chain(own) {
             let host = match claims.get(volume) {
                 Some(host) => Some(*host),
                 None => volume_host(view, group, volume)?,
@@ -152,7 +155,7 @@ fn taken_over<'a>(view: &PlanningView<'a>, service: &str) -> Option<&'a str> {
 }
 
 /// The host that has a volume; `None` if the volume is new.
-fn volume_host<'a>(
+pub(super) fn volume_host<'a>(
     view: &PlanningView<'a>,
     group: &Group<'a>,
     volume: &'a str,
@@ -165,8 +168,8 @@ fn volume_host<'a>(
         // A user may have deleted it. Then the next one may be anywhere.
         let is_deleted = || {
             let is_with_user = group.iter().any(|(name, service)| {
-                service.placement.volumes.contains(volume)
-                    && view.copies(name).iter().any(|copy| copy.host == host)
+                let mut there = view.copies(name).iter().filter(|copy| copy.host == host);
+                there.any(|copy| service.copy_mounts(copy.instance.number, volume))
             });
             state.standing(host) == Standing::Up && !is_with_user && !is_used(state, host, volume)
         };
@@ -192,10 +195,17 @@ fn volume_host<'a>(
     }
     let project = view.project;
     let usual = project.taken_over.as_deref().unwrap_or(&project.home);
+    let owner = group.iter().find_map(|(name, own)| Some((name, own.copy_with_volume(volume)?)));
+    // The volume of a copy has no reason to be at home. Only a container tells which of two is in use.
+    let usual = match owner {
+        Some((name, number)) => view.copy(name, number).map_or("", |copy| copy.host),
+        None => usual,
+    };
     match (found.as_slice(), lost_with) {
         ([only], _) => Ok(Some(only)),
         (several, _) if several.contains(&usual) => Ok(Some(usual)),
         ([one, other, ..], _) => Err(PinReason::TwoVolumes { volume, one, other }),
+        ([], Some(host)) if owner.is_some() => Err(PinReason::LostCopy { volume, host }),
         ([], Some(host)) => Err(PinReason::LostVolume { volume, host }),
         ([], None) if project.volumes.get(volume).is_some_and(|record| record.is_external) => {
             Err(PinReason::NoExternalVolume(volume))
@@ -216,7 +226,7 @@ fn is_used(state: &State, host: &str, volume: &str) -> bool {
         let assignment = state.assignments.get(name).and_then(|all| all.get(host));
         assignment.iter().flat_map(|assignment| assignment.instances.values()).any(|instance| {
             let service = project.services.get(&instance.service);
-            service.is_some_and(|service| service.placement.volumes.contains(volume))
+            service.is_some_and(|service| service.copy_mounts(instance.number, volume))
         })
     })
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Goal, Project, Standing, State, VolumeHost, Wanted};
 
+use super::copy_pins::ServicePins;
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
 use super::identity::note_machines;
@@ -90,9 +91,10 @@ fn plan_project<'a>(
         if hold(view, (name, service), draft) {
             continue;
         }
-        let pin = pins.get(name.as_str());
+        let own = ServicePins::new(view, (name, service), pins.get(name.as_str()), claims);
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
-        ServicePlanner::new(view, (name, service), pin, loads, draft).plan(&gone, round);
+        ServicePlanner::new(view, (name, service), &own, loads, draft).plan(&gone, round);
+        own.claim_volumes(view, (name, service), claims, draft);
         let progress = &mut draft.plan.progress;
         let leaving = view.leaving.iter().filter(|copy| copy.instance.wanted != Wanted::Retire);
         let mut leaving = leaving.filter(|copy| copy.standing == Standing::Up);
@@ -132,26 +134,38 @@ fn claim_volumes<'a>(
         let Some(host) = pins.get(name.as_str()).and_then(|pin| pin.host) else {
             continue;
         };
-        let Some(record) = view.state.hosts.get(host) else { continue };
         let is_there = view.copies(name).iter().any(|placed| placed.host == host)
             || planned.contains(&(host.to_owned(), name.clone()));
-        // The end of a transfer may give the volume another host in this very round.
-        let is_free = |volume: &&str| view.state.transfers.holding(volume).is_none();
-        for volume in volumes(view, service).filter(|volume| is_there && is_free(volume)) {
-            let is_own =
-                view.project.volumes.get(volume).is_some_and(|declared| !declared.is_external);
-            let stored = view.state.volumes.get(volume);
-            // A project gives a volume up by declaring it external. Of two others, the first one owns it.
-            let other = stored
-                .map(|record| record.project.as_str())
-                .filter(|owner| !owner.is_empty() && *owner != view.name);
-            let project = other.unwrap_or(if is_own { view.name } else { "" }).to_owned();
-            let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
-            if stored != Some(&claim) {
-                claims.insert(volume, host);
-                draft.plan.volumes.insert(volume.to_owned(), Some(claim));
-            }
+        for volume in volumes(view, service).filter(|_| is_there) {
+            claim(view, volume, host, claims, draft);
         }
+    }
+}
+
+/// Records the host of one volume.
+pub(super) fn claim<'a>(
+    view: &PlanningView<'a>,
+    volume: &'a str,
+    host: &'a str,
+    claims: &mut Claims<'a>,
+    draft: &mut Draft<'a>,
+) {
+    let Some(record) = view.state.hosts.get(host) else { return };
+    // The end of a transfer may give the volume another host in this very round.
+    if view.state.transfers.holding(volume).is_some() {
+        return;
+    }
+    let is_own = view.project.volumes.get(volume).is_some_and(|declared| !declared.is_external);
+    let stored = view.state.volumes.get(volume);
+    // A project gives a volume up by declaring it external. Of two others, the first one owns it.
+    let other = stored
+        .map(|record| record.project.as_str())
+        .filter(|owner| !owner.is_empty() && *owner != view.name);
+    let project = other.unwrap_or(if is_own { view.name } else { "" }).to_owned();
+    let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project };
+    claims.insert(volume, host);
+    if stored != Some(&claim) {
+        draft.plan.volumes.insert(volume.to_owned(), Some(claim));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use fleet_types::{Goal, OnFailure, RolloutStatus, Service, Standing, Trouble};
 
+use super::roles::failed_takeover;
 use super::view::{Placed, PlanningView};
 use crate::reasons::Failure;
 
@@ -98,7 +99,7 @@ pub(super) fn failure_over_limit<'a>(
         .iter()
         .filter(|copy| copy.has_failed_update() && view.is_current(service, copy.instance));
     if failed.clone().count() <= tolerated {
-        return None;
+        return failed_takeover(view, name, service);
     }
     failed.next()?.failure()
 }

@@ -198,7 +198,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         service.upkeep.rebalances.unwrap_or(!is_addressed && !service.placement.packs)
             && service.goal == Goal::Running
             && !(service.is_global || service.is_changing() || service.one_off_of.is_some())
-            && self.pin.is_none()
+            && self.pins.shared.is_none()
             && self.updater.are_dependencies_ready()
             && view.may_overlap(name, service)
             && copies.len() == service.replicas as usize
@@ -214,6 +214,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             && (placed.report.is_serving || restart == Restart::Always);
         service.upkeep.rebalances.unwrap_or(is_replaceable)
             && view.own_data(service, placed).is_none()
+            && !service.has_copy_volumes()
+            && !placed.report.is_primary()
             && !matches!(moved, Some(Move::Arrived(at)) if view.state.now < at + REST)
     }
 

@@ -7,6 +7,7 @@ use fleet_types::{Goal, Standing, Trouble, Wanted};
 
 use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
+use super::roles::{hand_over, has_heir, stops_later};
 use super::view::{Placed, PlanningView};
 use crate::reasons::{Cause, Failure, Stuck};
 
@@ -131,11 +132,32 @@ pub(super) fn remove_unwanted(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         }
         let spared = stand_in(view, name, draft);
         for placed in copies.iter().filter(|copy| view.project.is_ending || !view.is_wanted(copy)) {
-            if Some(placed.name) != spared {
+            if Some(placed.name) != spared && may_go(view, placed, draft) {
                 remove(view, placed, &why, draft);
             }
         }
     }
+}
+
+/// A primary goes after the other unwanted copies, and hands its role to one that stays.
+fn may_go(view: &PlanningView<'_>, copy: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
+    let project = view.project;
+    if stops_later(view, copy, project.is_ending) {
+        draft.mark_busy();
+        draft.plan.progress.busy_services.insert(copy.instance.service.clone());
+        return false;
+    }
+    let goes_on = |service: &&fleet_types::Service| {
+        !project.is_ending && service.goal == Goal::Running && service.replicas > 0
+    };
+    let Some(service) = project.services.get(&copy.instance.service).filter(goes_on) else {
+        return true;
+    };
+    if copy.report.is_primary() && copy.standing == Standing::Up && !has_heir(view, copy) {
+        draft.hold_back(copy, &Stuck::LastThatWorks);
+        return false;
+    }
+    hand_over(view, service, copy, draft)
 }
 
 /// The copy that stays although it is one too many, because none of the others works.

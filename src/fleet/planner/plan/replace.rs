@@ -35,7 +35,7 @@ impl<'a> Updater<'_, 'a> {
         }
         let starts_first = wanted == Wanted::Run && !is_renamed && self.may_run_beside(old);
         if !self.take_turn(old, draft) {
-            if starts_first {
+            if starts_first && !draft.has_changed(old) {
                 self.prepare_replacement(old, draft);
             }
             return;

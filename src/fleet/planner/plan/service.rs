@@ -6,6 +6,7 @@ use fleet_types::api::Action;
 use fleet_types::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
 
 use super::choose::Chooser;
+use super::copy_pins::{ServicePins, old_volume};
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
 use super::draft::Draft;
 use super::fit::{Loads, admits, has_room, suits};
@@ -14,11 +15,13 @@ use super::pins::Pin;
 use super::progress::RolloutProgress;
 use super::rebalance::Round;
 use super::removal::remove;
+use super::roles;
 use super::update::keep_if_ended;
 use super::updater::Updater;
 use super::view::{Placed, PlanningView};
+use super::volumes::hold_copies;
 use crate::reasons::{
-    Blocker, Cause, Immovable, NoHostFits, NoPlace, Stuck, Unfit, WhyHere, WhyLeave,
+    Awaited, Blocker, Cause, Immovable, NoHostFits, NoPlace, Stuck, Unfit, WhyHere, WhyLeave,
 };
 
 /// A container that needs a host.
@@ -32,7 +35,7 @@ pub(super) struct Missing<'a> {
 /// Plans one service.
 pub(super) struct ServicePlanner<'p, 's, 'a> {
     pub updater: Updater<'s, 'a>,
-    pub pin: Option<&'p Pin<'a>>,
+    pub pins: &'p ServicePins<'p, 'a>,
     pub loads: &'p mut Loads<'a>,
     pub draft: &'p mut Draft<'a>,
     /// Whether any host would take one more container; an error says why none does.
@@ -43,7 +46,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     pub(super) fn new(
         view: &'s PlanningView<'a>,
         (name, service): (&'a str, &'a Service),
-        pin: Option<&'p Pin<'a>>,
+        pins: &'p ServicePins<'p, 'a>,
         loads: &'p mut Loads<'a>,
         draft: &'p mut Draft<'a>,
     ) -> Self {
@@ -72,7 +75,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             progress: RolloutProgress::of(view, name, service),
             waits_at_gate: false,
         };
-        Self { updater, pin, loads, draft, vacancy: None }
+        Self { updater, pins, loads, draft, vacancy: None }
     }
 
     /// `gone` has the containers that were removed in this plan, by name.
@@ -82,7 +85,12 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             return self.plan_job(cron);
         }
         let (mut numbers, mut missing) = (BTreeSet::new(), Vec::new());
-        for placed in view.copies(name).iter().filter(|placed| view.is_wanted(placed)) {
+        let held = self.held_copies();
+        numbers.extend(held.iter().copied());
+        let is_free = |placed: &&Placed<'_>| {
+            view.is_wanted(placed) && !held.contains(&placed.instance.number)
+        };
+        for placed in view.copies(name).iter().filter(is_free) {
             numbers.insert(placed.instance.number);
             if service.is_global {
                 self.review_global(placed);
@@ -106,9 +114,17 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.add_global(free);
         } else {
             missing.extend(free);
-            self.add(&missing);
+            // A copy that can't get to its data keeps no other one from starting.
+            let (pinned, free): (Vec<_>, _) = missing
+                .into_iter()
+                .partition(|container| self.pins.own.contains_key(&container.number));
+            pinned.chunks(1).for_each(|container| self.add(container));
+            self.add(&free);
         }
-        heal(&self.updater, self.draft);
+        if held.is_empty() {
+            heal(&self.updater, self.draft);
+        }
+        roles::follow(view, (name, service), self.draft);
         self.rebalance(round);
         match self.updater.gate {
             Gate::Waiting(what) if self.updater.waits_at_gate => {
@@ -120,6 +136,22 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             }
             _ => {}
         }
+    }
+
+    /// The numbers of the copies that must not run, because of a transfer or a restore.
+    fn held_copies(&mut self) -> BTreeSet<u32> {
+        let Updater { view, name, service, .. } = self.updater;
+        let mut held = hold_copies(view, (name, service), self.draft);
+        if !held.is_empty() {
+            self.updater.progress.turns = 0;
+        } else if service.restored_copy.is_some() {
+            roles::await_restored_copy(view, (name, service), self.draft);
+        }
+        if let Some(first) = service.restored_copy.filter(|_| service.goal != Goal::Stopped) {
+            held.extend((1..=service.replicas).filter(|number| *number != first));
+            self.updater.progress.turns = 1;
+        }
+        held
     }
 
     /// Decides about a container that has a host. Returns whether it needs another one now.
@@ -138,6 +170,14 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.updater.advance(placed, self.draft);
             return false;
         }
+        let is_in_place =
+            self.pins.own.get(&instance.number).is_some_and(|pin| pin.host == Some(placed.host));
+        if is_in_place
+            && placed.standing == Standing::Up
+            && self.awaits_old_data(instance.number, placed.host)
+        {
+            return false;
+        }
         let Some(why) = self.why_leave(placed) else {
             self.updater.advance(placed, self.draft);
             return false;
@@ -150,8 +190,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if let Some(obstacle) = obstacle {
             let has_lost_data = matches!(obstacle, Immovable::LostData { .. });
             self.draft.stuck(placed, &Stuck::of(why, obstacle));
-            let is_with_its_data =
-                self.pin.is_none_or(|pin| !pin.is_fixed || pin.host == Some(placed.host));
+            let is_with_its_data = self
+                .pins
+                .of(instance.number)
+                .is_none_or(|pin| !pin.is_fixed || pin.host == Some(placed.host))
+                && old_volume(view, service, instance.number, placed.host).is_none();
             let is_unsuited =
                 placed.standing == Standing::Up && suits(view, service, placed.host).is_err();
             let is_too_large = self.outgrows_host(placed);
@@ -175,6 +218,20 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         false
     }
 
+    /// Whether a host first has to put aside what it has of the volumes of this copy.
+    fn awaits_old_data(&mut self, number: u32, host: &'a str) -> bool {
+        let Updater { view, name, service, .. } = self.updater;
+        let Some(volume) = old_volume(view, service, number, host) else { return false };
+        self.draft.mark_busy();
+        self.draft.wait(name, Awaited::OldData { host, volume });
+        true
+    }
+
+    /// Whether neither a group nor named volumes decide about its hosts.
+    fn is_mobile(&self) -> bool {
+        self.pins.shared.is_none() && !self.updater.service.has_copy_volumes()
+    }
+
     /// Whether an update of a container reserves more than its host has left.
     fn outgrows_host(&mut self, placed: &Placed<'a>) -> bool {
         let Updater { view, service, .. } = self.updater;
@@ -195,7 +252,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     fn send_away(&mut self, placed: &Placed<'a>, why: WhyLeave<'a>) -> bool {
         let Updater { view, service, .. } = self.updater;
         let serves = placed.is_working() || placed.instance.rollout.predecessor.is_some();
-        let retires = serves && self.pin.is_none() && service.goal == Goal::Running;
+        let retires = serves && self.is_mobile() && service.goal == Goal::Running;
         if retires {
             self.draft.edit_and_order(placed, |next| next.wanted = Wanted::Retire);
         } else {
@@ -214,7 +271,10 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             Standing::Removed => Err(Unfit::Unknown),
             Standing::Down => return None,
             Standing::Up if view.state.is_drained(host) => Err(Unfit::Drained),
-            Standing::Up => suits(view, service, host),
+            Standing::Up => match old_volume(view, service, instance.number, host) {
+                Some(volume) => Err(Unfit::OldData(volume)),
+                None => suits(view, service, host),
+            },
         };
         // While it was stopped, or with its former settings, others may have taken the room.
         let needs_room = view.is_outdated(instance) || !instance.wanted.is_active();
@@ -230,8 +290,10 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if let Err(unfit) = unfit {
             return Some(WhyLeave::Unfit(unfit.of(host)));
         }
-        let elsewhere =
-            self.pin.filter(|pin| pin.host != Some(host) && (pin.is_fixed || pin.host.is_some()));
+        let elsewhere = self
+            .pins
+            .of(instance.number)
+            .filter(|pin| pin.host != Some(host) && (pin.is_fixed || pin.host.is_some()));
         elsewhere
             .map(|pin| WhyLeave::PinnedElsewhere(pin.reason.clone()))
             .or_else(|| self.why_go_home(placed))
@@ -248,7 +310,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             && service.replicas == 1
             && service.placement.gathers();
         let may_go = (has_ports || follows)
-            && self.pin.is_none()
+            && self.is_mobile()
             // Its replacement would have to wait, perhaps for a migration that fails.
             && self.updater.are_dependencies_ready()
             && copies.first().is_some_and(|first| first.name == placed.name)
@@ -281,7 +343,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if runs && view.is_job(name) {
             return Some(Immovable::Awaited);
         }
-        match self.pin {
+        match self.pins.of(placed.instance.number) {
             Some(Pin { host: Some(host), reason, .. }) if *host != placed.host => {
                 let unfit = self.check_pinned_host(host).err()?;
                 Some(Immovable::PinnedToUnfit(reason.clone(), unfit.of(host)))
@@ -290,7 +352,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             None => {
                 let seed = self.draft.random();
                 let vacancy = self.vacancy.get_or_insert_with(|| {
-                    let chooser = Chooser::new(view, (name, service), self.loads, seed);
+                    let chooser = Chooser::new(view, (name, service), self.loads, seed, self.pins);
                     if chooser.has_host() { Ok(()) } else { Err(chooser.why_none()) }
                 });
                 vacancy.clone().err().map(Immovable::NoHostFits)
@@ -321,8 +383,9 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             - missing.iter().filter(|container| container.is_lost()).count();
         for (at, container) in missing.iter().enumerate() {
             let found = if let Some((host, reason)) = self.fixed_host(container) {
-                let most =
-                    service.placement.copies_a_host.filter(|most| copies + at >= *most as usize);
+                let most = service.placement.copies_a_host.filter(|most| {
+                    copies + at >= *most as usize && !self.pins.own.contains_key(&container.number)
+                });
                 let is_fit = most
                     .map_or_else(|| self.check_pinned_host(host), |most| Err(Unfit::Copies(most)));
                 match is_fit {
@@ -332,15 +395,19 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                     }
                     Err(unfit) => Err(NoPlace::OnlyHostUnfit(reason, unfit.of(host))),
                 }
-            } else if let Some(pin) = self.pin {
+            } else if let Some(pin) = self.pins.of(container.number) {
                 Err(NoPlace::Pinned(pin.reason.clone()))
+            } else if self.pins.is_all_data_away(view) {
+                Err(NoPlace::DataAway)
             } else {
                 let seed = self.draft.random();
-                let chooser = chooser
-                    .get_or_insert_with(|| Chooser::new(view, (name, service), self.loads, seed));
+                let chooser = chooser.get_or_insert_with(|| {
+                    Chooser::new(view, (name, service), self.loads, seed, self.pins)
+                });
                 chooser.take(self.loads).ok_or_else(|| NoPlace::NoHostFits(chooser.why_none()))
             };
             match found {
+                Ok((host, _)) if self.awaits_old_data(container.number, host) => {}
                 Ok((host, reason)) => self.create(container, host, reason),
                 Err(why) => {
                     let names = missing[at..].iter().map(|container| container.name.as_str());
@@ -352,7 +419,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
 
     /// The host of a new container, if there is no choice.
     fn fixed_host(&self, container: &Missing<'a>) -> Option<(&'a str, WhyHere<'a>)> {
-        if let Some(pin) = self.pin {
+        if let Some(pin) = self.pins.of(container.number) {
             return pin.host.map(|host| (host, WhyHere::Pinned(pin.reason.clone())));
         }
         let view = self.updater.view;
@@ -399,7 +466,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let resumes =
             goes_on && container.instead_of.is_some_and(|old| old.instance.history.resumes);
         let (goes_on, is_free) =
-            (goes_on || service.upkeep.autoscale.is_some() && grows(), self.pin.is_none());
+            (goes_on || service.upkeep.autoscale.is_some() && grows(), self.is_mobile());
         let mut wanted =
             if goes_on && is_free { Wanted::Run } else { self.updater.first_order(host) };
         let serving = container.instead_of.filter(|old| {
@@ -424,70 +491,6 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         new.history.has_left_home = host != home && container.instead_of.is_some_and(was_at_home);
         new.history.resumes = resumes;
         self.draft.order(host, &container.name, new);
-    }
-
-    /// A container of a global service never moves, and waits for its host.
-    fn review_global(&mut self, placed: &Placed<'a>) {
-        let Updater { view, name, service, .. } = self.updater;
-        let unfit = match suits(view, service, placed.host) {
-            Ok(()) if view.state.is_drained(placed.host) => Err(Unfit::Drained),
-            other => other,
-        };
-        // The service may have had several copies on a host before it was global.
-        let of_host = view.state.assignments.get(view.name).and_then(|all| all.get(placed.host));
-        let is_second =
-            of_host.iter().flat_map(|assignment| assignment.instances.values()).any(|other| {
-                other.service == name
-                    && other.number < placed.instance.number
-                    && !other.wanted.is_leaving()
-            });
-        // A global service never waits for a host that has left.
-        let data = view.own_data(service, placed).filter(|_| placed.standing != Standing::Removed);
-        match (unfit.map_err(|unfit| unfit.of(placed.host)), data) {
-            (Ok(()), _) if is_second => remove(view, placed, &Cause::SecondOnHost, self.draft),
-            (Ok(()), _) => self.updater.advance(placed, self.draft),
-            (Err(host), None) => {
-                remove(view, placed, &Cause::Leaves(WhyLeave::Unfit(host)), self.draft);
-            }
-            (Err(host), Some(why)) => {
-                self.draft.stuck(placed, &Stuck::GlobalWithData { host, why });
-                self.updater.advance(placed, self.draft);
-            }
-        }
-    }
-
-    fn add_global(&mut self, mut free: impl Iterator<Item = Missing<'a>>) {
-        let Updater { view, name, service, .. } = self.updater;
-        let leaving = view.leaving.iter().filter(|placed| placed.instance.service == name);
-        let served: BTreeSet<_> =
-            view.copies(name).iter().chain(leaving).map(|copy| copy.host).collect();
-        let mut refusals = Vec::new();
-        for host in view.state.hosts.keys().filter(|host| !served.contains(host.as_str())) {
-            if let Err(unfit) = admits(view, service, host) {
-                refusals.push(unfit.of(host));
-                continue;
-            }
-            let Some(container) = free.next() else { return };
-            if let Err(unfit) = has_room(view, service, host, self.loads.of(host)) {
-                self.draft.unplaced(
-                    name,
-                    [&*container.name].into_iter(),
-                    &NoPlace::Global(unfit.of(host)),
-                );
-                continue;
-            }
-            self.loads.of(host).add(name, service);
-            let container = Missing { instead_of: None, ..container };
-            self.create(&container, host, WhyHere::Global);
-        }
-        if refusals.len() == view.state.hosts.len() && served.is_empty() {
-            let first = service.container(view.name, name, 1);
-            self.draft.unplaced(
-                name,
-                [&*first].into_iter(),
-                &NoPlace::NoHostFits(refusals.into_iter().collect()),
-            );
-        }
     }
 }
 

@@ -46,6 +46,7 @@ use fleet_types::{Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, S
 
 use super::draft::Draft;
 use super::progress::fatal_failure;
+use super::roles::stops_later;
 use super::updater::Updater;
 use super::view::Placed;
 use crate::reasons::{Blocker, Cause};
@@ -105,7 +106,7 @@ impl<'a> Updater<'_, 'a> {
             return;
         }
         draft.mark_busy();
-        if self.has_running_dependents {
+        if self.has_running_dependents || stops_later(self.view, copy, true) {
             return;
         }
         draft.decide(Action::Stop, copy.name, copy.host, &Cause::StopCommand);

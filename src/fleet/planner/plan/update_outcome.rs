@@ -1,20 +1,25 @@
 //! Ends an update: it is complete, or it is rolled back. Both change the project's record.
+//!
+//! A failed service takes its whole release back, which is all that the same `up` has changed. [`why_kept`] has the
+//! exceptions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
-use fleet_types::{Goal, OnFailure, Service, Setback, Standing};
+use fleet_types::{Goal, KeptServices, OnFailure, Service, Setback, Standing, Version, WhyKept};
 
 use super::draft::Draft;
 use super::progress::{failure_over_limit, fatal_failure};
 use super::view::{Placed, PlanningView};
 use crate::reasons::Cause;
 
-/// Brings back the earlier version of each service whose update has failed. Returns whether there is one.
+/// Brings back the earlier version of a release in which an update has failed. Returns whether there is one.
 pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let (services, revision) = (&view.project.services, view.project.revision);
     let may = |service: &Service| {
-        service.previous.is_some() && service.update.on_failure == OnFailure::Rollback
+        service.previous.is_some()
+            && service.is_changing()
+            && service.update.on_failure == OnFailure::Rollback
     };
     let mut changing = services.iter().filter(|(_, service)| may(service));
     let Some((failed, why)) =
@@ -23,24 +28,19 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
         return false;
     };
     let mut record = view.project.clone();
-    for name in with_dependents(view, failed) {
-        let (Some(service), is_job) = (services.get(name), view.project.is_job(name)) else {
-            continue;
-        };
-        // A migration that has begun is never undone.
-        let has_begun = || view.copies(name).iter().any(|copy| !view.is_outdated(copy.instance));
-        let Some(previous) = service.previous.as_deref().filter(|_| !(is_job && has_begun()))
-        else {
-            continue;
-        };
+    let fates = fates(view, failed);
+    for (&name, _) in fates.iter().filter(|(_, kept)| kept.is_none()) {
+        let Some(service) = services.get(name) else { continue };
+        let Some(previous) = service.previous.as_deref() else { continue };
         let logs = view.copies(name).iter().map(|copy| &copy.report.last_lines);
         let last_lines = logs.max_by_key(|lines| lines.len()).cloned().unwrap_or_default();
         let mut restored = Service {
             goal: service.goal,
             skipped: service.skipped.clone(),
-            started: if is_job { previous.started } else { service.started },
+            started: if view.is_job(name) { previous.started } else { service.started },
             restarted: service.restarted,
             restored_on: service.restored_on.clone(),
+            restored_copy: service.restored_copy,
             rollback: service.rollback,
             is_restoring: true,
             setback: Some(Setback {
@@ -56,12 +56,84 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
         draft.log(Action::RollBack, name, (name, ""), &Cause::Failed(why.clone()));
     }
     if let Some(version) = record.history.last_mut() {
-        version.failure = Some(Cause::RolledBack(why).to_string());
+        note_kept(version, &fates);
+        version.failure = Some(format!("{}{}", Cause::RolledBack(why), version.kept));
     }
+    record.end_releases();
     draft.mark_busy();
     draft.plan.progress.busy_services.extend(services.keys().cloned());
     draft.plan.record = Some(record);
     true
+}
+
+/// The services that a failure concerns, each with the reason why it doesn't go back, if there is one.
+type Fates<'a> = BTreeMap<&'a str, Option<WhyKept>>;
+
+fn fates<'a>(view: &PlanningView<'a>, failed: &'a str) -> Fates<'a> {
+    let services = &view.project.services;
+    let Some(culprit) = services.get(failed) else { return Fates::new() };
+    let dependents = with_dependents(view, failed);
+    let concerned = services.iter().filter(|(name, service)| {
+        let is_updating = service.previous.is_some() && service.is_changing();
+        service.release.is_some() && service.release_revision() == culprit.release_revision()
+            || is_updating && dependents.contains(name.as_str())
+    });
+    let mut fates: Fates<'a> = concerned
+        .map(|(name, service)| (name.as_str(), why_kept(view, name, service, culprit)))
+        .collect();
+    fates.insert(failed, None);
+    // A service that keeps its new version must not start without its new migration.
+    for name in view.project.in_order().into_iter().rev() {
+        let kept = services.get(name).filter(|_| matches!(fates.get(name), Some(Some(_))));
+        let needed = kept.into_iter().flat_map(|service| service.depends_on.keys());
+        for job in needed.filter(|other| view.is_job(other) && !dependents.contains(other.as_str()))
+        {
+            fates.entry(job).and_modify(|fate| *fate = fate.or(Some(WhyKept::Awaited)));
+        }
+    }
+    fates
+}
+
+/// Why a service doesn't go back with `culprit`, whose update has failed.
+fn why_kept(
+    view: &PlanningView<'_>,
+    name: &str,
+    service: &Service,
+    culprit: &Service,
+) -> Option<WhyKept> {
+    let is_job = view.is_job(name);
+    let is_new =
+        |copy: &Placed<'_>| !view.is_outdated(copy.instance) && (is_job || !copy.is_unstarted());
+    let has_begun = service.awaits_release() || view.copies(name).iter().any(is_new);
+    match service.previous.as_deref() {
+        _ if is_job && has_begun => Some(WhyKept::Migration),
+        None => Some(WhyKept::NoEarlierVersion),
+        Some(_) if !has_begun => None,
+        Some(_) if service.update.on_failure != OnFailure::Rollback => Some(WhyKept::Policy),
+        Some(previous) => endangers_data(previous, service, culprit).then_some(WhyKept::Data),
+    }
+}
+
+/// Whether the way back may lose data that the new version has written, or give it to a program that can't read it.
+fn endangers_data(old: &Service, new: &Service, culprit: &Service) -> bool {
+    // A worker has the image or a volume of its application, and a database has neither.
+    let is_same_application = new.image.id == culprit.image.id
+        || !new.placement.volumes.is_disjoint(&culprit.placement.volumes);
+    let has_new_data = new.replicas > old.replicas
+        || !new.all_volumes().is_subset(&old.all_volumes())
+        || !old.may_own_data();
+    new.may_own_data()
+        && (new.image.id != old.image.id || has_new_data)
+        && (!is_same_application || new.has_copy_volumes())
+}
+
+fn note_kept(version: &mut Version, fates: &Fates<'_>) {
+    let kept = &mut version.kept.0;
+    kept.retain(|name, _| !fates.contains_key(name.as_str()));
+    let removed = version.changes.iter().filter(|(_, image)| image.is_none());
+    let removed = removed.map(|(name, _)| (name.clone(), WhyKept::Removed));
+    let present = fates.iter().filter_map(|(name, why)| Some(((*name).to_owned(), (*why)?)));
+    kept.extend(present.chain(removed).take(KeptServices::MAX.saturating_sub(kept.len())));
 }
 
 /// A service, and all that depend on it. Their new versions may need its new version.
@@ -108,7 +180,7 @@ pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     }
 }
 
-/// Forgets the earlier version of each service whose copies all have the new one, and have passed.
+/// Ends the update of each service whose copies all have the new version, and have passed. The last one ends its release.
 pub(super) fn complete(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let is_through = |copy: &Placed<'_>| {
         !view.is_outdated(copy.instance) && copy.instance.rollout.check.is_none()
@@ -137,8 +209,19 @@ pub(super) fn complete(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         if let Some(service) = record.services.get_mut(name) {
             service.has_worked = !is_complete;
             if is_complete {
-                (service.previous, service.is_restoring) = (None, false);
+                end_update(service);
             }
         }
+    }
+    if !draft.plan.record.as_ref().unwrap_or(view.project).released_services().is_empty() {
+        draft.plan.record.get_or_insert_with(|| view.project.clone()).end_releases();
+    }
+}
+
+fn end_update(service: &mut Service) {
+    service.is_restoring = false;
+    match &mut service.release {
+        Some(part) => part.passed = Some(service.template.clone()),
+        None => service.previous = None,
     }
 }

@@ -5,6 +5,7 @@ use fleet_types::{Basis, Goal, Instance, RolloutCheck, Service, Spec, Wanted};
 use super::dependencies::Gate;
 use super::draft::Draft;
 use super::progress::RolloutProgress;
+use super::roles;
 use super::view::{Placed, PlanningView};
 use crate::reasons::Blocker;
 
@@ -119,9 +120,8 @@ impl Updater<'_, '_> {
         // A container that is being removed may still use the volume or the port, for example after a service
         // got another name.
         let placement = &self.service.placement;
-        let may_collide = !placement.volumes.is_empty()
-            || !placement.ports.is_empty()
-            || placement.home.is_some();
+        let may_collide =
+            self.service.has_volumes() || !placement.ports.is_empty() || placement.home.is_some();
         !(may_collide && self.view.has_removals_on(host))
     }
 
@@ -140,13 +140,19 @@ impl Updater<'_, '_> {
 
     /// Takes a turn for a copy that is to change. Returns false if it has to wait for one.
     pub(super) fn take_turn(&mut self, copy: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
+        if roles::is_handing_over(copy) && !roles::hand_over(self.view, self.service, copy, draft) {
+            return false;
+        }
+        if roles::awaits_takeover(self.view, self.service, copy, draft) {
+            return false;
+        }
         // Nobody misses a copy that doesn't work.
         if !copy.is_working() || draft.is_dry_run {
             return true;
         }
-        if self.progress.turns > 0 {
+        if self.progress.turns > 0 && !roles::comes_later(self.view, self.service, copy) {
             self.progress.turns -= 1;
-            return true;
+            return roles::hand_over(self.view, self.service, copy, draft);
         }
         match &self.progress.failure {
             Some(failure) => draft.block(self.name, &Blocker::OthersWait(failure.clone())),

@@ -194,6 +194,15 @@ impl<'a> PlanningView<'a> {
     pub(super) fn has_removals_on(&self, host: &str) -> bool {
         let hosts = self.hosts_with_removals.get_or_init(|| {
             let unwanted = self.staying.values().flatten().filter(|copy| !self.is_wanted(copy));
+            // A primary may itself wait for the start of another copy of its service.
+            let unwanted = unwanted.filter(|copy| {
+                !copy.report.is_primary()
+                    || self
+                        .project
+                        .services
+                        .get(&copy.instance.service)
+                        .is_none_or(|own| own.replicas == 0)
+            });
             let leaving = self.leaving.iter().filter(|copy| !is_retirement_held_up(self, copy));
             leaving.chain(unwanted).map(|copy| copy.host).collect()
         });
@@ -212,9 +221,13 @@ impl<'a> PlanningView<'a> {
 
     /// The container that takes the place of one that leaves.
     pub(super) fn successor(&self, leaving: &Placed<'_>) -> Option<&Placed<'a>> {
-        let copies = self.copies(&leaving.instance.service);
-        let at = copies.binary_search_by_key(&leaving.instance.number, |copy| copy.instance.number);
-        copies.get(at.ok()?)
+        self.copy(&leaving.instance.service, leaving.instance.number)
+    }
+
+    /// The container with this number, unless it is being removed.
+    pub(super) fn copy(&self, service: &str, number: u32) -> Option<&Placed<'a>> {
+        let copies = self.copies(service);
+        copies.get(copies.binary_search_by_key(&number, |copy| copy.instance.number).ok()?)
     }
 
     /// Whether a container that leaves has to end before its successor starts.

@@ -9,10 +9,12 @@ use fleet_types::api::{Action, Decision};
 use fleet_types::volumes::{Kind, Transfer};
 use fleet_types::{Goal, Project, Service, Standing, State, Wanted};
 
+use super::copy_pins::old_volume;
 use super::draft::{Draft, Plan};
 use super::fit::{Loads, admits, has_room};
 use super::pins;
 use super::pins::groups;
+use super::roles::{hand_over, stops_later};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
 use crate::reasons::{Awaited, Cause, Misfit, Unfit, UserMisfit, WhyWait};
@@ -33,11 +35,14 @@ pub struct User<'a> {
     pub why_wait: Option<WhyWait>,
 }
 
-/// Whether a service has one of these volumes, also by `volumes_from`, or needs the namespaces of one that has.
+/// Whether all copies of a service have one of these volumes, also by `volumes_from`, or need the namespaces of one that has.
 fn uses(project: &Project, service: &Service, is_meant: impl Fn(&String) -> bool) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![service]);
+    let (mut seen, mut next) = (BTreeSet::<&String>::new(), vec![service]);
     while let Some(service) = next.pop() {
-        if service.placement.volumes.iter().any(&is_meant) {
+        // An attachment is to the first copy.
+        let is_of_first =
+            !seen.is_empty() && service.volumes_of_copy(1).any(|volume| is_meant(&volume));
+        if is_of_first || service.placement.volumes.iter().any(&is_meant) {
             return true;
         }
         let attached =
@@ -49,7 +54,11 @@ fn uses(project: &Project, service: &Service, is_meant: impl Fn(&String) -> bool
 
 /// The projects with one of these volumes.
 fn views<'a>(state: &'a State, volumes: &BTreeSet<String>) -> Vec<PlanningView<'a>> {
-    let has_one = |service: &Service| !service.placement.volumes.is_disjoint(volumes);
+    let has_one = |service: &Service| {
+        volumes
+            .iter()
+            .any(|volume| service.uses_volume(volume) || service.copy_with_volume(volume).is_some())
+    };
     let projects =
         state.projects.iter().filter(|(_, project)| project.services.values().any(has_one));
     projects.map(|(name, project)| PlanningView::new(state, name, project)).collect()
@@ -70,6 +79,12 @@ fn views_of<'a>(state: &'a State, transfer: &Transfer) -> Vec<PlanningView<'a>> 
     all
 }
 
+/// The numbers of the copies whose own volumes are in a transfer.
+fn owners(service: &Service, transfer: &Transfer) -> BTreeSet<u32> {
+    transfer.volumes.iter().filter_map(|volume| service.copy_with_volume(volume)).collect()
+}
+
+/// Whether a transfer concerns a service as a whole.
 fn is_user(
     view: &PlanningView<'_>,
     (name, service): (&str, &Service),
@@ -82,7 +97,8 @@ fn is_user(
 fn users_in<'a>(view: &PlanningView<'a>, transfer: &Transfer) -> Vec<(&'a str, &'a Service)> {
     let project = view.project;
     let all = project.services.iter().map(|(name, service)| (name.as_str(), service));
-    all.filter(|user| is_user(view, *user, transfer)).collect()
+    all.filter(|user| is_user(view, *user, transfer) || !owners(user.1, transfer).is_empty())
+        .collect()
 }
 
 /// The containers of a user that a transfer concerns. Each copy of a global service has its own volume.
@@ -92,9 +108,11 @@ fn concerned<'s, 'a>(
     transfer: &'s Transfer,
 ) -> impl Iterator<Item = &'s Placed<'a>> {
     let leaving = view.leaving.iter().filter(move |copy| copy.instance.service == name);
+    let only = (!is_user(view, (name, service), transfer)).then(|| owners(service, transfer));
     view.copies(name)
         .iter()
         .chain(leaving)
+        .filter(move |copy| only.as_ref().is_none_or(|only| only.contains(&copy.instance.number)))
         .filter(|copy| !service.is_global || copy.host == transfer.to)
 }
 
@@ -155,10 +173,9 @@ pub(crate) fn companions(state: &State, volumes: &BTreeSet<String>) -> BTreeSet<
     loop {
         let before = all.len();
         for view in views(state, &all) {
-            for group in groups(&view) {
-                let own = || group.iter().flat_map(|(_, service)| pins::volumes(&view, service));
-                if own().any(|volume| all.contains(volume)) {
-                    all.extend(own().map(str::to_owned));
+            for unit in groups(&view).iter().flat_map(|group| units(&view, group)) {
+                if unit.iter().any(|volume| all.contains(volume)) {
+                    all.extend(unit);
                 }
             }
         }
@@ -168,6 +185,39 @@ pub(crate) fn companions(state: &State, volumes: &BTreeSet<String>) -> BTreeSet<
     }
 }
 
+/// Whether a group is one service whose copies share no volume, so that each may have another host.
+fn is_spread<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> bool {
+    matches!(group[..], [(_, service)] if service.has_copy_volumes() && pins::volumes(view, service).next().is_none())
+}
+
+/// The volumes of a group, in sets that have to be on one host.
+fn units<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> Vec<Vec<String>> {
+    let owning = group.iter().filter(|(_, service)| service.has_copy_volumes());
+    let own = owning.flat_map(|(_, service)| {
+        (1..=service.replicas).map(|number| service.volumes_of_copy(number).collect::<Vec<_>>())
+    });
+    if is_spread(view, group) {
+        return own.collect();
+    }
+    let shared = group.iter().flat_map(|(_, service)| pins::volumes(view, service));
+    vec![shared.map(str::to_owned).chain(own.flatten()).collect()]
+}
+
+/// Whether another copy than this one works, so that an empty one can get the data from it.
+pub(crate) fn can_refill(
+    state: &State,
+    project: &str,
+    (name, service): (&str, &Service),
+    number: u32,
+) -> bool {
+    let Some(record) = state.projects.get(project) else { return false };
+    PlanningView::new(state, project, record).copies(name).iter().any(|copy| {
+        let has_data =
+            if service.primary.is_some() { copy.report.is_primary() } else { copy.is_working() };
+        has_data && copy.instance.number != number && copy.standing == Standing::Up
+    })
+}
+
 /// Checks that the users of a transfer's volumes, and all that stay with them, can run on its new host.
 pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result<(), Misfit<'a>> {
     let Some((to, _)) = state.hosts.get_key_value(&transfer.to) else {
@@ -175,28 +225,46 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
     };
     let mut load = Loads::new(state).of(to).clone();
     for view in views_of(state, transfer) {
-        let has_one = |service: &Service| !service.placement.volumes.is_disjoint(&transfer.volumes);
+        let has_one =
+            |service: &Service| transfer.volumes.iter().any(|volume| service.uses_volume(volume));
         let groups = groups(&view).into_iter().filter(|group| {
             group
                 .iter()
                 .any(|(name, service)| has_one(service) || transfer.names_service(view.name, name))
         });
-        for (name, service) in groups.flatten() {
+        let members =
+            groups.flat_map(|group| std::iter::repeat(is_spread(&view, &group)).zip(group));
+        for (is_spread, (name, service)) in members {
+            let only = is_spread.then(|| owners(service, transfer));
+            let moves = |copy: &&Placed<'_>| {
+                only.as_ref().is_none_or(|only| only.contains(&copy.instance.number))
+            };
             let refusal = |why| Misfit::User { project: view.name, service: name, host: to, why };
             let unfit = |unfit: Unfit<'a>| refusal(UserMisfit::Unfit(unfit.of(to)));
             let (home, copies) = (&view.project.home, view.copies(name));
             if let Some(why) = service.placement.home.as_ref().filter(|_| home != to) {
                 return Err(refusal(UserMisfit::Home { home, why }));
             }
-            for placed in copies.iter().filter(|copy| copy.host != to) {
+            for placed in copies.iter().filter(moves).filter(|copy| copy.host != to) {
                 if let Some(why) = view.own_data(service, placed) {
                     return Err(refusal(UserMisfit::OtherData { host: placed.host, why }));
                 }
             }
             admits(&view, service, to).map_err(unfit)?;
-            let there =
-                copies.iter().filter(|copy| copy.host == to && copy.instance.wanted.is_active());
-            let wanted = if service.goal == Goal::Stopped { 0 } else { service.replicas as usize };
+            let there = copies
+                .iter()
+                .filter(moves)
+                .filter(|copy| copy.host == to && copy.instance.wanted.is_active());
+            let count = only.as_ref().map_or(service.replicas as usize, BTreeSet::len);
+            let staying = copies.iter().filter(|copy| copy.host == to && !moves(copy)).count();
+            if let Some(most) = service
+                .placement
+                .copies_a_host
+                .filter(|most| is_spread && staying + count > *most as usize)
+            {
+                return Err(unfit(Unfit::Copies(most)));
+            }
+            let wanted = if service.goal == Goal::Stopped { 0 } else { count };
             for _ in there.count()..wanted {
                 has_room(&view, service, to, &load).map_err(unfit)?;
                 load.add(name, service);
@@ -207,9 +275,9 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
 }
 
 /// Stops the containers of a service for a transfer. Returns whether that is all that happens to the service.
-pub(super) fn hold(
-    view: &PlanningView<'_>,
-    (name, service): (&str, &Service),
+pub(super) fn hold<'a>(
+    view: &PlanningView<'a>,
+    (name, service): (&str, &'a Service),
     draft: &mut Draft<'_>,
 ) -> bool {
     let transfers = &view.state.transfers;
@@ -217,7 +285,9 @@ pub(super) fn hold(
     for placed in
         view.copies(name).iter().filter(|copy| transfers.leftovers.contains_key(copy.host))
     {
-        if uses(view.project, service, |volume| transfers.is_leftover(placed.host, volume)) {
+        if uses(view.project, service, |volume| transfers.is_leftover(placed.host, volume))
+            || old_volume(view, service, placed.instance.number, placed.host).is_some()
+        {
             vacate(placed, draft);
         }
     }
@@ -225,21 +295,11 @@ pub(super) fn hold(
     let Some(first) = transfers.list.iter().filter(|transfer| transfer.holds()).find(is_its) else {
         return false;
     };
-    for transfer in transfers.list.iter().filter(|transfer| transfer.holds()).filter(is_its) {
+    // A transfer of one copy's volume may also have to remove its container.
+    for transfer in transfers.list.iter().filter(|transfer| transfer.holds()) {
         for placed in concerned(view, (name, service), transfer) {
-            let instance = placed.instance;
-            if instance.run.is_none() && keep_if_ended(placed, draft) {
-                continue;
-            }
-            if matches!(instance.wanted, Wanted::Run | Wanted::Prepare) {
-                draft.decide(Action::Stop, placed.name, placed.host, &Cause::Transfer(first));
-                draft.edit_and_order(placed, |next| {
-                    next.wanted = Wanted::Stop;
-                    next.options.vacates = transfer.relocates();
-                    next.history.resumes = next.history.has_run;
-                });
-            } else if transfer.relocates() {
-                vacate(placed, draft);
+            if !stops_later(view, placed, !service.is_global) {
+                stop(placed, transfer, draft);
             }
         }
     }
@@ -247,6 +307,46 @@ pub(super) fn hold(
     draft.plan.progress.busy_services.insert(name.to_owned());
     draft.wait(name, Awaited::Transfer(first));
     true
+}
+
+/// Stops the copies whose own volumes are transferred, and returns their numbers. The others keep running.
+pub(super) fn hold_copies(
+    view: &PlanningView<'_>,
+    (name, service): (&str, &Service),
+    draft: &mut Draft<'_>,
+) -> BTreeSet<u32> {
+    let mut held = BTreeSet::new();
+    for transfer in view.state.transfers.list.iter().filter(|transfer| transfer.holds()) {
+        for number in
+            owners(service, transfer).into_iter().filter(|number| *number <= service.replicas)
+        {
+            held.insert(number);
+            draft.mark_busy();
+            draft.wait(name, Awaited::Transfer(transfer));
+            let Some(copy) = view.copy(name, number) else { continue };
+            if copy.instance.wanted != Wanted::Run || hand_over(view, service, copy, draft) {
+                stop(copy, transfer, draft);
+            }
+        }
+    }
+    held
+}
+
+fn stop(placed: &Placed<'_>, transfer: &Transfer, draft: &mut Draft<'_>) {
+    let instance = placed.instance;
+    if instance.run.is_none() && keep_if_ended(placed, draft) {
+        return;
+    }
+    if matches!(instance.wanted, Wanted::Run | Wanted::Prepare) {
+        draft.decide(Action::Stop, placed.name, placed.host, &Cause::Transfer(transfer));
+        draft.edit_and_order(placed, |next| {
+            next.wanted = Wanted::Stop;
+            next.options.vacates = transfer.relocates();
+            next.history.resumes = next.history.has_run;
+        });
+    } else if transfer.relocates() {
+        vacate(placed, draft);
+    }
 }
 
 fn vacate(placed: &Placed<'_>, draft: &mut Draft<'_>) {

@@ -74,6 +74,14 @@ pub(crate) enum Cause<'a> {
     #[error("{0} is gone")]
     HostGone(&'a str),
 
+    // Roles.
+    #[error("it is the primary, and is about to be taken out of service")]
+    HandsOver,
+    #[error("it passes the check of x-primary")]
+    FirstPrimary,
+    #[error("it has taken over from {0}")]
+    TookOver(&'a str),
+
     // Autoscaling.
     #[error("from {from} to {to} copies{}: {}", if *.is_most { ", the most" } else { "" }, Load(*.why))]
     Scaled { from: u32, to: u32, is_most: bool, why: ScalingReason },

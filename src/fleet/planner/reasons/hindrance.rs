@@ -14,6 +14,8 @@ pub(crate) enum Failure<'a> {
     /// Its host can't carry out the order.
     #[error("{container} on {host} {trouble}")]
     Order { container: &'a str, host: &'a str, trouble: Trouble },
+    #[error("no new copy has passed the check of x-primary after the handover of {0}")]
+    NoTakeover(&'a str),
     /// It has no rollout check, and something is wrong with it.
     #[error("{container} {trouble}")]
     Unchecked { container: &'a str, trouble: Trouble },
@@ -29,6 +31,14 @@ pub(crate) enum Awaited<'a> {
     FailedDependency(DependencyFailure<'a>),
     #[error("the {} of volume {}", .0.kind, .0.names())]
     Transfer(&'a Transfer),
+    #[error("{0} to have a primary")]
+    Primary(&'a str),
+    #[error("{0} to hand the role of the primary over")]
+    Handover(&'a str),
+    #[error("copy {0}, which has the restored data, to become the primary")]
+    RestoredCopy(u32),
+    #[error("{host} to rename its old data of volume {volume}")]
+    OldData { host: &'a str, volume: &'a str },
 }
 
 fn verb(condition: Condition) -> &'static str {
@@ -74,6 +84,11 @@ pub(crate) enum Blocker<'a> {
     NameTaken(&'a str),
     #[error("{0} can neither stay on its host nor leave it")]
     HeldBack(&'a str),
+    /// This quotes the host's error.
+    #[error(
+        "{container} stays the primary, because its handover has failed; \"compose up\" tries again: {error}"
+    )]
+    Handover { container: &'a str, error: &'a str },
     #[error("{0}")]
     Schedule(CronError),
 }
@@ -147,6 +162,8 @@ pub(crate) enum NoPlace<'a> {
     Pinned(PinReason<'a>),
     #[error("{0}, but {1}")]
     OnlyHostUnfit(WhyHere<'a>, UnfitHost<'a>),
+    #[error("it would start empty, and the hosts of all copies with data are down")]
+    DataAway,
     /// A host has no room for its container of a global service.
     #[error("{0}")]
     Global(UnfitHost<'a>),

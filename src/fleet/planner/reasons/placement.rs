@@ -17,6 +17,8 @@ pub(crate) enum Unfit<'a> {
     Replaced,
     #[error("is drained")]
     Drained,
+    #[error("runs a release without x-per-copy, x-primary and x-store")]
+    OldRelease,
     #[error("doesn't meet {0}")]
     Constraint(&'a Constraint),
     #[error("is {0}, which the image is not made for")]
@@ -131,6 +133,11 @@ pub(crate) enum PinReason<'a> {
          backup, and \"portolan volume forget {volume}\" an empty one"
     )]
     LostVolume { volume: &'a str, host: &'a str },
+    #[error(
+        "volume {volume} was on {host}, which has left the fleet; \"portolan volume refill {volume}\" starts the \
+         copy empty, so that it fills from the others, and \"portolan volume restore\" brings a backup"
+    )]
+    LostCopy { volume: &'a str, host: &'a str },
     #[error(
         "volume {volume} was on {host}, which has left the fleet; {other} has another one with that \
          name, which may be empty; \"portolan volume restore\" brings a backup, and \"portolan volume \

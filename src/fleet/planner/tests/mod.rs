@@ -1,7 +1,9 @@
 //! Scenarios of the planner.
 
+mod backup_copies;
 mod backup_histories;
 mod backups;
+mod copy_volumes;
 mod creating;
 mod dry_runs;
 mod gathering;
@@ -10,8 +12,10 @@ mod home;
 mod jobs;
 mod overruling;
 mod placing;
+mod primary;
 mod problems;
 mod rebalancing;
+mod releases;
 mod rollbacks;
 mod scaling;
 mod updates;

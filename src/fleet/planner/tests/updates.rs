@@ -23,7 +23,7 @@ impl Fleet {
     }
 
     /// Plans until a container has a rollout check, and lets its host give this status.
-    fn report_check(&mut self, name: &str, rollout_status: &RolloutStatus) {
+    pub(super) fn report_check(&mut self, name: &str, rollout_status: &RolloutStatus) {
         let has_check = |fleet: &Self| {
             fleet.instance(name).rollout_status(&fleet_types::Report::default()).is_some()
         };

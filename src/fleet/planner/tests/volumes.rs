@@ -48,7 +48,7 @@ impl Fleet {
         volumes.extend(has_it.then(|| ("data".to_owned(), None)));
     }
 
-    fn write(&mut self, Update { transfers, hosts, .. }: Update) {
+    pub(super) fn write(&mut self, Update { transfers, hosts, .. }: Update) {
         self.state.transfers = transfers;
         for (name, host) in hosts {
             self.state.volumes.remove(&name);
@@ -56,7 +56,7 @@ impl Fleet {
         }
     }
 
-    fn command(&mut self, change: &VolumeChange) -> Result<(), String> {
+    pub(super) fn command(&mut self, change: &VolumeChange) -> Result<(), String> {
         let (update, _) =
             apply(&self.state, change, (7, 0)).map_err(|refusal| refusal.to_string())?;
         self.write(update);

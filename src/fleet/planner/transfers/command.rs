@@ -8,7 +8,7 @@ use fleet_types::volumes::{
 use fleet_types::{Standing, State, VolumeHost};
 
 use crate::commands::{Refusal, refuse};
-use crate::plan::{check_host, companions, users};
+use crate::plan::{can_refill, check_host, companions, users};
 
 /// Maximum number of transfers under way, of the volumes of one, and of leftovers.
 const OPEN_MAX: usize = 8;
@@ -65,6 +65,9 @@ pub fn apply(
         }
         VolumeChange::Forget(volume) => {
             return forget(state, volume, update).map(|update| (update, None));
+        }
+        VolumeChange::Refill(volume) => {
+            return refill(state, volume, update).map(|update| (update, None));
         }
         VolumeChange::Renew(id)
         | VolumeChange::Install(id, _)
@@ -264,4 +267,34 @@ fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
     }
     update.hosts.insert(volume.to_owned(), None);
     Ok(update)
+}
+
+/// Forgets the volumes of one copy. It must not be the last one with data.
+fn refill(state: &State, volume: &str, update: Update) -> Result<Update> {
+    let mut volumes = BTreeSet::new();
+    for (project, record) in &state.projects {
+        let lasting = |(name, own): &(&String, &fleet_types::Service)| {
+            own.one_off_of.is_none() && !record.is_job(name)
+        };
+        for (name, service) in
+            record.services.iter().filter(|(_, own)| own.has_copy_volumes()).filter(lasting)
+        {
+            let Some(number) = service.copy_with_volume(volume) else { continue };
+            if !can_refill(state, project, (name, service), number) {
+                let lack = if service.primary.is_some() { "is the primary" } else { "works" };
+                return refuse(format!(
+                    "no other copy of {name} {lack}, so {volume} may be the last one with the data; \
+                     bring another copy back, or restore a backup"
+                ));
+            }
+            volumes.extend(service.volumes_of_copy(number));
+        }
+    }
+    if volumes.is_empty() {
+        return refuse(format!("{volume} is not the volume of one copy of a deployed service"));
+    }
+    // An administrator may have restored or forgotten the others.
+    let machine = |name: &str| state.volumes.get(name).map(|record| &record.id);
+    volumes.retain(|other| machine(other) == machine(volume));
+    volumes.iter().try_fold(update, |update, name| forget(state, name, update))
 }

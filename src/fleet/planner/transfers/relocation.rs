@@ -160,7 +160,13 @@ fn add_volumes(
     let (bound, free): (Vec<_>, Vec<_>) =
         project.services.values().partition(|own| needs_home(own));
     for service in bound.into_iter().chain(free).filter(|service| !service.is_global) {
-        for volume in &service.placement.volumes {
+        // The volumes of single copies are spread on purpose, unless the service is tied to the home host.
+        let volumes = if needs_home(service) {
+            service.all_volumes()
+        } else {
+            service.placement.volumes.clone()
+        };
+        for volume in &volumes {
             let Some(record) = state.volumes.get(volume).filter(|_| !seen.contains(volume)) else {
                 continue;
             };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
+use super::copies::{copies_to_save, copy_to_restore};
 use super::records::{Attempts, Machine, Method, Place, Test};
 use crate::state::State;
 
@@ -97,10 +98,15 @@ impl Job {
     }
 }
 
-/// The one machine with the data of a service. `None` if there is none yet, or if each copy has its own.
+/// The one machine with the data of a service. `None` if there is none yet, or if each copy has its own paths or
+/// anonymous volumes. With named volumes for each copy, it is that of the copy which a restore would use.
 pub fn data_host(state: &State, project: &str, name: &str) -> Option<Machine> {
     let record = state.projects.get(project)?;
-    let placement = &record.services.get(name)?.placement;
+    let service = record.services.get(name)?;
+    if service.has_copy_volumes() {
+        return copy_to_restore(state, &format!("{project}/{name}")).map(|copy| copy.host);
+    }
+    let placement = &service.placement;
     let machine = |name: &String, id: &Option<String>| match id {
         Some(id) => Some(Machine { name: name.clone(), id: id.clone() }),
         None => Machine::named(state, name),
@@ -130,6 +136,16 @@ pub fn data_host(state: &State, project: &str, name: &str) -> Option<Machine> {
 /// The same for the service with the name `PROJECT/SERVICE`.
 pub fn host_of(state: &State, name: &str) -> Option<Machine> {
     name.split_once('/').and_then(|(project, service)| data_host(state, project, service))
+}
+
+/// The machine that makes the next backup of `PROJECT/SERVICE`.
+pub fn saving_host(state: &State, name: &str) -> Option<Machine> {
+    let of_copy = match copies_to_save(state, name) {
+        Ok(copies) => copies.into_iter().next().map(|copy| copy.host),
+        // The last one keeps its working copy meanwhile.
+        Err(_) => state.backups.services.get(name).map(|record| record.last.place.owner.clone()),
+    };
+    of_copy.or_else(|| host_of(state, name))
 }
 
 /// All jobs, by the names of their [`Attempts`]. A drill has none.
@@ -181,12 +197,13 @@ fn add_service_jobs(
         for (service, own) in &record.services {
             let Some(rule) = &own.upkeep.backup else { continue };
             let name = format!("{project}/{service}");
-            let host = data_host(state, project, service).unwrap_or_default();
+            let host = saving_host(state, &name).unwrap_or_default();
+            // Another copy has the same data, so it needs no early backup.
+            let id = if own.has_copy_volumes() { "" } else { &host.id };
             let stored = state.backups.services.get(&name);
             let is_lost = stored.is_some_and(|stored| stored.last.place.is_lost(state));
             let task = Task::Service(project.clone(), service.clone());
-            let mut job =
-                Job::new(task, Some(&host), rule.every, format!("{} {url} {is_lost}", host.id));
+            let mut job = Job::new(task, Some(&host), rule.every, format!("{id} {url} {is_lost}"));
             if rule.method == Method::Stop {
                 job.retry = rule.every.min(STOPPING_RETRY_MAX);
             }

@@ -14,6 +14,7 @@
 //! - **A host gets the password of another host only to restore a backup of that host.**
 
 mod commands;
+mod copies;
 mod history;
 mod jobs;
 mod records;
@@ -22,8 +23,9 @@ mod restore;
 mod saved;
 
 pub use commands::{BackupCommand, Handover, Recovered, ServiceBackup};
+pub use copies::{DataCopy, NoCopy, copies_to_save, copy_to_restore};
 pub use history::{History, Lineage};
-pub use jobs::{Job, Task, data_host, host_of, jobs, together};
+pub use jobs::{Job, Task, data_host, host_of, jobs, saving_host, together};
 pub use records::{
     ATTEMPTS, Attempts, Keep, Machine, Method, Place, REPOSITORY, Records, RepositoryRecord, Rule,
     SERVICE, SETTINGS, ServiceRecord, Settings, Target, Test, deployed,

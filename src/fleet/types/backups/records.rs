@@ -34,6 +34,9 @@ pub struct Rule {
     /// How a backup is tested. With `None`, the health check decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<Test>,
+    /// The prefix of the keys of `x-store` that describe the service's data. With `None`, all keys of the project do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<String>,
 }
 
 /// The key `test` of `x-backup`.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::commands::ServiceBackup;
 use super::jobs::{Job, Task, jobs};
+use super::records::deployed;
 use super::saved::{Part, Saved};
 use crate::problem::Problem;
 use crate::state::State;
@@ -18,7 +19,7 @@ pub fn services(state: &State) -> Vec<ServiceBackup> {
         for (name, service) in record.services.iter().filter(|(_, own)| own.one_off_of.is_none()) {
             let (every, placement) =
                 (service.upkeep.backup.as_ref().map(|rule| rule.every), &service.placement);
-            if every.is_none() && placement.volumes.is_empty() && placement.stays.is_none() {
+            if every.is_none() && !service.has_volumes() && placement.stays.is_none() {
                 continue;
             }
             let name = format!("{project}/{name}");
@@ -40,7 +41,6 @@ pub fn services(state: &State) -> Vec<ServiceBackup> {
 
 /// The time of the last backup of a volume with these users, and the volume's size then.
 pub fn last_of_volume(state: &State, volume: &str, users: &BTreeSet<String>) -> Option<(u64, u64)> {
-    let wanted = Part::Volume(volume.to_owned());
     let all = users.iter().filter_map(|user| {
         let last = &state
             .backups
@@ -48,7 +48,10 @@ pub fn last_of_volume(state: &State, volume: &str, users: &BTreeSet<String>) -> 
             .get(user)
             .filter(|record| !record.last.place.is_lost(state))?
             .last;
-        Some((last.time, last.parts.iter().find(|(part, _)| *part == wanted)?.1))
+        let copy = deployed(state, user).and_then(|service| service.copy_with_volume(volume));
+        let (_, bytes) =
+            last.parts.iter().find(|(part, _)| part.volume_of(copy).as_deref() == Some(volume))?;
+        Some((last.time, *bytes))
     });
     all.max()
 }
@@ -158,7 +161,8 @@ pub fn notes(state: &State) -> Vec<String> {
                     .volumes
                     .iter()
                     .filter(|volume| state.volumes.contains_key(*volume));
-                parts.extend(local.cloned().map(Part::Volume));
+                let patterns = service.placement.copy_volumes.keys().map(|pattern| &pattern.0);
+                parts.extend(local.chain(patterns).cloned().map(Part::Volume));
             }
             if last.is_none() && service.placement.stays.is_some() {
                 lacking.insert(format!("{project}/{name}"));

@@ -63,6 +63,9 @@ pub struct RestoreStep {
     pub service: String,
     /// The host on which it is written.
     pub host: Machine,
+    /// The number of the copy that gets it, if each has its own volumes. The others start empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<u32>,
     /// The backup, with only the parts that are taken.
     pub saved: Saved,
     /// The only file or folder to take, by its path in the only part.

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::records::Place;
+use crate::records::SLOT;
 
 /// A part is much smaller if it had at least this size in bytes, and so many times its present one.
 const COMPARED_BYTES_MIN: u64 = 1000;
@@ -16,7 +17,7 @@ const SHRINKING_FACTOR: u64 = 3;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
-    /// The named volume with this name.
+    /// The named volume with this name. If each copy has its own, this is the pattern of their names.
     Volume(String),
     /// A writable path of the host.
     Path(String),
@@ -30,6 +31,17 @@ impl Part {
     /// Its name, if it is a named volume.
     pub fn volume(&self) -> Option<&str> {
         if let Self::Volume(name) = self { Some(name) } else { None }
+    }
+
+    /// Whether it is a volume of which each copy has its own.
+    pub fn is_per_copy(&self) -> bool {
+        self.volume().is_some_and(|name| name.contains(SLOT))
+    }
+
+    /// The name that the volume has in the Engine, for this copy.
+    pub fn volume_of(&self, copy: Option<u32>) -> Option<String> {
+        let name = self.volume()?;
+        Some(copy.map_or_else(|| name.to_owned(), |number| name.replace(SLOT, &number.to_string())))
     }
 
     /// Its path, if it is one of the host.
@@ -49,7 +61,8 @@ impl Part {
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Volume(name) | Self::Path(name) => f.write_str(name),
+            Self::Volume(name) => f.write_str(&name.replace(SLOT, "N")),
+            Self::Path(path) => f.write_str(path),
             Self::Anonymous(target) => write!(f, "the volume at {target}"),
             Self::Output => f.write_str("the output of its command"),
         }

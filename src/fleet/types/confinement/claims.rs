@@ -10,7 +10,7 @@ use super::template::{check_names, check_prefix, check_template, read};
 use crate::api::Deployment;
 use crate::ingress::{Route, is_host, wildcard_of};
 use crate::labels::COMPOSE_SERVICE;
-use crate::records::{Network, Project, Service, Volume};
+use crate::records::{Network, Project, SLOT, Service, Volume};
 use crate::state::State;
 use crate::template::{DeliveryKind, Template};
 
@@ -122,13 +122,15 @@ impl<'a> Claims<'a> {
 
     /// Checks the volumes and networks of a service, and what else has access to them.
     fn surroundings(&self, name: &str, template: &Template) -> Result {
-        template.volumes.keys().try_for_each(|volume| self.volume(volume))?;
+        let volumes: Vec<_> =
+            template.volumes.keys().flat_map(|name| self.state.volumes_named(name)).collect();
+        volumes.iter().try_for_each(|volume| self.volume(volume))?;
         template.endpoints.iter().try_for_each(|endpoint| self.network(&endpoint.network))?;
-        for (other, Service { placement, .. }) in &self.privileged {
+        for (other, service) in &self.privileged {
             let shared = || Why::Shared((*other).to_owned());
-            let has_volume = placement.volumes.iter().any(|its| template.volumes.contains_key(its));
+            let has_volume = volumes.iter().any(|volume| service.uses_volume(volume));
             require(!has_volume, "volumes", shared())?;
-            require(!placement.with.contains_key(name), "its container", shared())?;
+            require(!service.placement.with.contains_key(name), "its container", shared())?;
         }
         Ok(())
     }
@@ -291,7 +293,12 @@ fn check_agreement(
     require(image.pinned() == template.image, "image", Why::Malformed)?;
     let label = template.request.get("Labels").and_then(|all| all.get(COMPOSE_SERVICE)?.as_str());
     require(label == Some(name), "labels", Why::Malformed)?;
-    require(placement.volumes.iter().eq(template.volumes.keys()), "volumes", Why::Malformed)?;
+    let (own, shared): (Vec<_>, Vec<_>) =
+        template.volumes.keys().partition(|name| name.contains(SLOT));
+    let are_same = placement.volumes.iter().eq(shared)
+        && placement.copy_volumes.keys().map(|pattern| &pattern.0).eq(own)
+        && placement.copy_volumes.values().all(|volume| *volume == Volume::default());
+    require(are_same, "volumes", Why::Malformed)?;
     let joined: BTreeSet<_> = template.endpoints.iter().map(|endpoint| &endpoint.network).collect();
     let is_declared =
         joined.iter().all(|name| networks.get(*name).is_some_and(|own| !own.is_external));

@@ -12,6 +12,7 @@ use super::forbidden::{Forbidden, Result, Why, require, require_each};
 use super::labels::{check_labels, check_variables};
 use crate::labels::{COMPOSE_ONE_OFF, COMPOSE_SERVICE};
 use crate::placeholders::Placeholders;
+use crate::records::{SLOT, VolumePattern};
 use crate::template::{Delivery, DeliveryKind, Endpoint, NamedVolume, Template};
 
 type Object = Map<String, Value>;
@@ -83,8 +84,10 @@ pub fn check_template(project: &str, template: &Template) -> std::result::Result
         deliveries,
         post_start,
         pre_stop,
+        primary: _,          // its commands have only the rights of the container
         image: _,            // only an Engine knows what it is
-        has_placeholders: _, // no name that is checked can have one
+        has_placeholders: _, // a name that is checked can only end with the number of its copy
+        uses_store: _,       // it leads only to the project's own keys
     } = template;
     let host: Object = read("HostConfig", request.get("HostConfig").unwrap_or(&Value::Null))?;
     let mode = host.get("NetworkMode").and_then(Value::as_str).unwrap_or("default");
@@ -216,7 +219,9 @@ fn check_volume(project: &str, name: &str, volume: &NamedVolume) -> Result {
     let NamedVolume { is_external, driver, options, labels } = volume;
     require(!is_external, "volumes.external", Why::Key)?;
     check_prefix(project, "volumes.name", name)?;
-    require_each("volumes.name", [name], |name| name.split('.').all(is_plain))?;
+    require_each("volumes.name", [name], |name| {
+        VolumePattern(name.to_owned()).stem().unwrap_or(name).split('.').all(is_plain)
+    })?;
     require_each("volumes.driver", [driver.as_str()], |driver| matches!(driver, "" | "local"))?;
     require(options.is_empty(), "volumes.driver_opts", Why::Key)?;
     check_labels(project, "volumes.labels", labels)
@@ -227,7 +232,13 @@ fn check_endpoint(project: &str, endpoint: &Endpoint) -> Result {
     require(!is_external, "networks.external or network_mode", Why::Value(network.clone()))?;
     check_prefix(project, "networks.name", network)?;
     settings.iter().try_for_each(|(field, value)| match field.as_str() {
-        "Aliases" => check_names("networks.aliases", read::<Vec<&str>>("networks", value)?),
+        "Aliases" => {
+            let aliases = read::<Vec<&str>>("networks", value)?.into_iter();
+            check_names(
+                "networks.aliases",
+                aliases.map(|alias| alias.strip_suffix(SLOT).unwrap_or(alias)),
+            )
+        }
         // A link only gives another name to what the container resolves anyway.
         _ => require(among("GwPriority Links")(field), key_of(field), Why::Key),
     })

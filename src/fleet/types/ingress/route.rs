@@ -170,8 +170,11 @@ impl Project {
 impl crate::records::Service {
     /// A route as it is served now: until a copy of an update works, it leads to the old copies.
     pub fn served(&self, route: &Route) -> Route {
-        let earlier =
-            self.previous.iter().filter(|_| !self.has_worked).flat_map(|previous| &previous.routes);
+        let earlier = self
+            .previous
+            .iter()
+            .filter(|_| self.is_changing() && !self.has_worked)
+            .flat_map(|previous| &previous.routes);
         let mut earlier = earlier.filter(|old| old.is_valid() && old.needed_port().is_some());
         let old = earlier.find(|old| (&old.host, &old.path) == (&route.host, &route.path));
         let (tls, options) = (route.tls.clone(), route.options.clone());

@@ -199,6 +199,7 @@ impl Expectation {
             }
         }));
         all.extend(self.of_unplaced(seen, is_idle));
+        all.extend(self.of_primaries(seen, &awaited));
         all.extend(self.of_ports(seen));
         all.extend(self.of_routes(seen));
         // What else the planner could not do is final only when it has nothing else to do.
@@ -272,6 +273,32 @@ impl Expectation {
         unplaced.map(|(container, why)| (Obstacle::Unplaced { container, why }, patience)).collect()
     }
 
+    /// The services that lack a primary. The time counts from when all their copies are healthy.
+    fn of_primaries(&self, seen: &Observation<'_>, awaited: &Awaited<'_>) -> Obstacles {
+        let mut all = Obstacles::new();
+        for (name, service) in &seen.project.services {
+            let must_work = self.needs_health || awaited.contains_key(name.as_str());
+            if service.primary.is_none() || !must_work || !self.starts(seen.project, name) {
+                continue;
+            }
+            let mut copies = seen
+                .containers
+                .iter()
+                .filter(|copy| copy.is_host_up && copy.instance.service == *name)
+                .peekable();
+            let is_replica = |copy: &ObservedContainer<'_>| {
+                copy.report.phase == Phase::Running
+                    && copy.report.health != Some(Health::Starting)
+                    && !copy.report.is_primary()
+                    || copy.report.phase == Phase::Exited
+            };
+            if copies.peek().is_some() && copies.all(is_replica) {
+                all.insert((Obstacle::NoPrimary { service: name.clone() }, Patience::Election));
+            }
+        }
+        all
+    }
+
     fn of_planner(&self, seen: &Observation<'_>) -> Vec<Obstacle> {
         let (mut all, progress) = (Vec::new(), seen.progress);
         for (service, why) in progress.blocked.iter().filter(|(name, _)| self.concerns(name)) {
@@ -291,13 +318,16 @@ impl Expectation {
     /// One obstacle for all services whose updates have failed for the same reason.
     fn of_updates(&self, project: &Project) -> Vec<Obstacle> {
         let mut failed = BTreeMap::<_, Vec<_>>::new();
-        for (name, service) in project.services.iter().filter(|(name, _)| self.concerns(name)) {
+        for (name, service) in &project.services {
             if let Some(Setback { why, has_gone_on, .. }) = self.setback(service) {
                 failed.entry((why.clone(), *has_gone_on)).or_default().push(name.clone());
             }
         }
-        let obstacle =
-            |((why, has_gone_on), services)| Obstacle::UpdateFailed { services, why, has_gone_on };
+        failed.retain(|_, services| services.iter().any(|name| self.concerns(name)));
+        let obstacle = |((why, has_gone_on), services)| {
+            let kept = project.history.last().map(|last| last.kept.clone()).unwrap_or_default();
+            Obstacle::UpdateFailed { services, why, has_gone_on, kept }
+        };
         failed.into_iter().map(obstacle).collect()
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::records::KeptServices;
 use crate::summary::Trouble;
 
 /// A reason for a command to fail. The names of the variants and fields are a stored format.
@@ -39,7 +40,15 @@ pub enum Obstacle {
     /// A copy doesn't listen on the port of a route.
     RouteRefused { url: String, container: String, host: String, port: u16 },
     /// An update has failed. It was rolled back unless it has gone on.
-    UpdateFailed { services: Vec<String>, why: String, has_gone_on: bool },
+    UpdateFailed {
+        services: Vec<String>,
+        why: String,
+        has_gone_on: bool,
+        #[serde(default, skip_serializing_if = "KeptServices::is_empty")]
+        kept: KeptServices,
+    },
+    /// No copy passes the check of `x-primary`.
+    NoPrimary { service: String },
     /// The time of the command is over, and nothing else is wrong.
     TimedOut,
 }
@@ -68,6 +77,7 @@ impl Obstacle {
             Self::Superseded { .. }
             | Self::ControllerError { .. }
             | Self::UpdateFailed { .. }
+            | Self::NoPrimary { .. }
             | Self::TimedOut => {}
         }
         cause
@@ -103,13 +113,20 @@ impl fmt::Display for Obstacle {
                     "{url} doesn't answer: {container} on {host} doesn't listen on port {port}"
                 )
             }
-            Self::UpdateFailed { services, why, has_gone_on: true } => write!(
+            Self::UpdateFailed { services, why, has_gone_on: true, .. } => write!(
                 f,
                 "{why}, but the update of {} has gone on, as its failure_action says",
                 services.join(" and ")
             ),
-            Self::UpdateFailed { services, why, has_gone_on: false } => {
-                write!(f, "{why}, so the update of {} was rolled back", services.join(" and "))
+            Self::UpdateFailed { services, why, has_gone_on: false, kept } => {
+                write!(
+                    f,
+                    "{why}, so the update of {} was rolled back{kept}",
+                    services.join(" and ")
+                )
+            }
+            Self::NoPrimary { service } => {
+                write!(f, "{service} has no primary: no copy passes the check of x-primary")
             }
             Self::TimedOut => {
                 f.write_str("the containers are not ready within the time of --wait-timeout")

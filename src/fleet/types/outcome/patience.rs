@@ -24,6 +24,8 @@ pub(super) enum Patience {
     Remedy,
     /// A program may do much before it listens.
     FirstPort,
+    /// The copies of a database may wait until the lock of their last primary has expired.
+    Election,
     /// An entry host pulls an image.
     Pull,
     /// A container may restart for this long. The time counts from its first restart, also if it runs in between.
@@ -39,7 +41,7 @@ impl Patience {
             Self::NewOrder | Self::EntryHost => Duration::from_secs(15),
             Self::NextPort => Duration::from_secs(20),
             Self::Remedy => Duration::from_secs(30),
-            Self::FirstPort => Duration::from_mins(2),
+            Self::FirstPort | Self::Election => Duration::from_mins(2),
             Self::Pull => Duration::from_mins(10),
             Self::Restart(time) => time,
         }

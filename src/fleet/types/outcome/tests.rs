@@ -78,6 +78,10 @@ fn apply(word: &str, view: &mut ProjectView, service: &mut Service, container: &
         "restarting" => container.report.phase = Phase::Restarting,
         "paused" => container.report.phase = Phase::Paused,
         "refused" => (container.report.order, container.report.error) = (7, Some("no".into())),
+        "stale" => container.report.failed_order = Some(8),
+        "fresh" => container.report.failed_order = Some(container.instance.order),
+        "elects" => service.primary = Some(crate::PrimaryRule::default()),
+        "primary" => container.report.role = Some(crate::Role::Primary { term: 1 }),
         "down" => container.is_host_up = false,
         "unplaced" => {
             view.progress.unplaced_services.insert("web".into());
@@ -117,6 +121,15 @@ fn a_command_ends_when_its_expectation_is_met_or_an_obstacle_has_lasted() {
         (&up, "0 refused, 1499 refused, 1500 refused", "web-1 on h1 can't start: no"),
         (&up, "0 refused, 1000 busy, 1500 refused, 2999 refused, 3000 runs", "succeeded"),
         (&up, "0 refused+leaving, 9000 refused+leaving, 9001 done", "succeeded"),
+        (&up, "0 refused+stale, 9000 refused+stale, 9001 runs", "succeeded"),
+        (&up, "0 refused+fresh, 1500 refused+fresh", "web-1 on h1 can't start: no"),
+        (&up, "0 elects", "succeeded"),
+        (&wait, "0 elects+healthy, 9000 elects+healthy+primary", "succeeded"),
+        (
+            &wait,
+            "0 elects+starting, 1 elects, 120000 elects, 120001 elects",
+            "web has no primary: no copy passes the check of x-primary",
+        ),
         (&up, "0 down, 4999 down, 5000 down", "web-1: h1 is down"),
         (&up, "0 unplaced", "web-2 has no place: no host fits"),
         (&up, "0 undone", "web-1 is unhealthy, so the update of web was rolled back"),
@@ -294,7 +307,12 @@ fn a_deployment_that_asks_for_less_leaves_the_failure() {
 #[test]
 fn a_failed_update_is_named_before_other_obstacles() {
     let (services, why) = (vec!["web".to_owned()], "web-3 has exited".to_owned());
-    let update = Obstacle::UpdateFailed { services, why, has_gone_on: false };
+    let update = Obstacle::UpdateFailed {
+        services,
+        why,
+        has_gone_on: false,
+        kept: crate::KeptServices::default(),
+    };
     let mut project = Project { history: vec![Version::default()], ..Project::default() };
     project.conclude_deployment(Outcome::failed([unplaced(1), update.clone()]));
     assert_eq!(project.history[0].why_failed(), Some(update.to_string()));

@@ -116,12 +116,13 @@ impl OutcomeTracker {
         (self.is_met && self.probation_end <= now).then_some(Outcome::Succeeded)
     }
 
-    /// A port or a route that is merely not open yet is named only if nothing else explains the failure.
+    /// A port, a route or a primary that is merely not there yet is named only if nothing else explains the failure.
     fn failure(&self, now: Duration) -> Outcome {
         let is_early = |((obstacle, patience), since): &(&(Obstacle, Patience), &Duration)| {
             let may_be_on_its_way = matches!(
                 obstacle,
                 Obstacle::PortClosed { why: None, .. }
+                    | Obstacle::NoPrimary { .. }
                     | Obstacle::RouteUnserved { .. }
                     | Obstacle::RouteRefused { .. }
             );

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::instance::Instance;
+use super::role::{HandoverResult, Role};
 use super::update::RolloutStatus;
 
 /// The [`Report::start_allowance`] of a container without a longer start period.
@@ -84,11 +85,25 @@ pub struct Report {
     pub replaced_path: Option<String>,
     /// Why the host can't carry out the order. It keeps trying.
     pub error: Option<String>,
+    /// The order that has failed with that error. Older agents don't report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_order: Option<u64>,
     /// Whether the host lacks the image, and can't get it from a registry.
     pub lacks_image: bool,
+    /// Its role. `None` if it doesn't run, has no `x-primary`, or was not checked yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
+    /// How the handover that its instance asks for has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverResult>,
 }
 
 impl Report {
+    /// Whether it passes the check of `x-primary`.
+    pub fn is_primary(&self) -> bool {
+        matches!(self.role, Some(Role::Primary { .. }))
+    }
+
     /// For how long after its first start it may exit, if its restart policy starts it again. Many programs
     /// exit until their database answers.
     pub fn start_allowance(&self) -> Duration {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assignment::Report;
 use super::project::Restart;
+use super::role::Handover;
 use super::update::{RolloutCheck, RolloutStatus};
 use super::upkeep::{Healing, JobRun, Move};
 
@@ -162,6 +163,9 @@ pub struct Rollout {
     /// Its replacement, if that is next in an update. The host creates it ahead of time if it can.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upcoming: Option<Box<Instance>>,
+    /// Asks it to give up the role of the primary. This is no order: the container keeps running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handover: Option<Handover>,
 }
 
 /// The state of the project from which the planner has made an order. When that state changes, the container

@@ -23,22 +23,28 @@
 //! | `alert/` | see `controller::alerts` | | |
 
 mod assignment;
+mod copy_volumes;
 mod data_home;
 mod host;
 mod instance;
 mod placement;
 mod project;
 mod reach;
+mod release;
+mod role;
 mod update;
 mod upkeep;
 
 pub use assignment::{Assignment, Health, Phase, Progress, Report, Status};
+pub use copy_volumes::{SLOT, VolumePattern};
 pub use data_home::DataHome;
 pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, OwnData, Placement, Port};
 pub use project::{Condition, Dependency, Goal, Image, Network, Project, Restart, Service, Volume};
 pub use reach::{Presence, Reach};
+pub use release::{KeptServices, ReleasePart, WhyKept};
+pub use role::{Handover, HandoverResult, PrimaryRule, Role};
 pub use update::{OnFailure, Policy, RolloutCheck, RolloutStatus, Setback, Version};
 pub use upkeep::{
     Autoscale, Bookmark, Cron, Entry, Healing, JobRun, Journal, Move, Options, Upkeep,

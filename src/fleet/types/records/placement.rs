@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::copy_volumes::VolumePattern;
 use super::host::Resources;
+use super::project::Volume;
 
 /// The rules for the hosts of a service. Each reason is a few words for the user, such as "mounts
 /// ./data".
@@ -34,8 +36,11 @@ pub struct Placement {
     /// What kind of data that is; `None` if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stays_for: Option<OwnData>,
-    /// The full names of its named volumes.
+    /// The full names of the named volumes that its copies share.
     pub volumes: BTreeSet<String>,
+    /// The named volumes of which each copy has its own.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub copy_volumes: BTreeMap<VolumePattern, Volume>,
     /// Its external networks. One that is no Portolan network keeps it on the hosts that have it.
     pub external_networks: BTreeSet<String>,
     /// The services on whose host it must run, each with the reason. Shared named volumes need no entry.

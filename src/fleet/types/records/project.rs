@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::host::{Host, Platform};
 use super::placement::Placement;
 use super::reach::Reach;
+use super::release::ReleasePart;
+use super::role::PrimaryRule;
 use super::update::{Policy, Setback, Version};
 use super::upkeep::{Cron, Upkeep};
 use crate::ingress::Route;
@@ -146,6 +148,12 @@ pub struct Service {
     /// When it runs, if it is a job on a schedule. It has no `replicas` then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cron: Option<Cron>,
+    /// `x-primary`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary: Option<PrimaryRule>,
+    /// `x-store`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_store: bool,
 
     /// The id of the template. The server sets this field and all that follow.
     pub template: String,
@@ -167,7 +175,13 @@ pub struct Service {
     /// The host on which the data of its lost copy was restored, so that the new copy has to run there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_on: Option<String>,
-    /// While an update is under way: the service as it has last worked.
+    /// The number of the copy into which a backup was restored. The others are empty, and start only when it works.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_copy: Option<u32>,
+    /// The release that has changed it, while that is under way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleasePart>,
+    /// While an update or its release is under way: the service as it has last worked.
     pub previous: Option<Box<Service>>,
     /// Whether a copy of that update has worked. This is only noted if the update changes routes.
     pub has_worked: bool,
@@ -223,7 +237,7 @@ impl Service {
 
     /// Whether an update or a rollback is under way.
     pub fn is_changing(&self) -> bool {
-        self.previous.is_some() || self.is_restoring
+        self.previous.is_some() && !self.awaits_release() || self.is_restoring
     }
 
     /// The rules for the copies that change now.
@@ -234,7 +248,7 @@ impl Service {
     /// Why a copy must not run beside its replacement, even on another host.
     pub fn why_exclusive(&self) -> Option<&str> {
         let placement = &self.placement;
-        let has_storage = !placement.volumes.is_empty() || placement.stays.is_some();
+        let has_storage = self.has_volumes() || placement.stays.is_some();
         let own = [
             (self.is_singleton, "it is a singleton"),
             (self.container_name.is_some(), "it has a container_name"),

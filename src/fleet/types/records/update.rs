@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::release::KeptServices;
 use crate::outcome::{StoredOutcome, readable_outcome};
 
 /// `update_config` or `rollback_config`.
@@ -130,6 +131,9 @@ pub struct Version {
     pub restores: Option<u64>,
     /// Why its update has failed.
     pub failure: Option<String>,
+    /// What has not gone back after that failure. It outlasts another try, which finds these services unchanged.
+    #[serde(skip_serializing_if = "KeptServices::is_empty")]
+    pub kept: KeptServices,
     /// Whether its deployment has succeeded; `None` until the controller has decided that.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "readable_outcome")]
     pub outcome: Option<StoredOutcome>,

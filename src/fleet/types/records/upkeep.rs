@@ -117,6 +117,12 @@ pub struct Journal {
     pub entries: Vec<Entry>,
     /// How far each service with `x-cron` is.
     pub schedules: BTreeMap<String, Bookmark>,
+    /// The container that was last the primary of each service with `x-primary`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub primaries: BTreeMap<String, String>,
+    /// When each of them has taken over from another copy. The first primary of a service has no entry.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub takeovers: BTreeMap<String, u64>,
 }
 
 /// A decision with its reason.

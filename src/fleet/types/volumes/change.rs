@@ -26,6 +26,8 @@ pub enum VolumeChange {
     Cancel(u64),
     /// Forgets the host of a volume, so that its users start with a new one.
     Forget(String),
+    /// The same for all volumes of the copy that has this one, and only if another copy can fill them.
+    Refill(String),
 }
 
 /// A transfer that an administrator wants.

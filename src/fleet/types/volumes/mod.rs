@@ -16,6 +16,7 @@
 
 mod change;
 mod records;
+mod together;
 mod twins;
 pub mod view;
 
@@ -24,5 +25,6 @@ pub use records::{
     KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,
     old_name,
 };
+pub(crate) use together::copies_together;
 pub(crate) use twins::twins;
 pub use view::{Role, VolumeView, volumes};

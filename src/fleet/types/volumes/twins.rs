@@ -13,20 +13,20 @@ pub(crate) fn twins(state: &State) -> Vec<Problem> {
     let (mut projects, mut excused) = (BTreeMap::new(), BTreeSet::new());
     for (name, project) in &state.projects {
         for service in project.services.values() {
-            for volume in &service.placement.volumes {
-                projects.entry(volume).or_insert(name);
+            for volume in service.all_volumes() {
+                projects.entry(volume.clone()).or_insert(name);
                 // Each host has its own volume for a global service, and reaches that of a file server.
-                let is_remote = project.volumes.get(volume).is_some_and(|own| own.is_remote);
+                let is_remote = project.volumes.get(&volume).is_some_and(|own| own.is_remote);
                 excused.extend((service.is_global || is_remote).then_some(volume));
             }
         }
     }
-    excused.extend(state.transfers.open().flat_map(|transfer| &transfer.volumes));
+    excused.extend(state.transfers.open().flat_map(|transfer| transfer.volumes.clone()));
     let mut problems = Vec::new();
     for (host, record) in
         state.hosts.iter().filter(|(host, _)| state.standing(host) == Standing::Up)
     {
-        for volume in record.volumes.keys().filter(|volume| !excused.contains(volume)) {
+        for volume in record.volumes.keys().filter(|volume| !excused.contains(*volume)) {
             let Some((project, real)) = projects.get(volume).zip(state.volumes.get(volume)) else {
                 continue;
             };

@@ -49,12 +49,12 @@ pub enum Role {
 /// Lists the named volumes of all hosts.
 pub fn volumes(state: &State) -> Vec<VolumeView> {
     // Each host has its own volume for a global service, and reaches that of a file server.
-    let mut users = BTreeMap::<&str, Vec<(String, bool)>>::new();
+    let mut users = BTreeMap::<String, Vec<(String, bool)>>::new();
     for (project, record) in &state.projects {
         for (name, service) in &record.services {
-            for volume in &service.placement.volumes {
+            for volume in service.all_volumes() {
                 let is_remote =
-                    record.volumes.get(volume).is_some_and(|declared| declared.is_remote);
+                    record.volumes.get(&volume).is_some_and(|declared| declared.is_remote);
                 let user = (format!("{project}/{name}"), service.is_global || is_remote);
                 users.entry(volume).or_default().push(user);
             }

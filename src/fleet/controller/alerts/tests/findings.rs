@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::model::{MemberStatus, ServerHealth};
-use fleet_types::{Disk, Health, Phase, Sample, State, Version};
+use fleet_types::{Disk, Health, Phase, Role, Sample, State, Version};
 use planner::testing::{Fleet, shop};
 use serde_json::json;
 
@@ -19,6 +19,7 @@ struct Watch {
     lagging: Vec<String>,
     nodes: Vec<std::sync::Arc<base::model::Node>>,
     open: Vec<Alert>,
+    now: u64,
 }
 
 impl Watch {
@@ -31,7 +32,7 @@ impl Watch {
             lagging: &self.lagging,
             server_nodes: &self.nodes,
             datacenters: &[],
-            now: 0,
+            now: self.now,
         };
         let found = find(facts, &self.open);
         self.open = found
@@ -240,4 +241,31 @@ fn a_problem_of_a_keyspace_is_one_alert_for_all_servers() {
         watch.nodes = vec![base::model::Node { meta, ..Default::default() }.into(); 3];
         assert_eq!(watch.look(&State::default()), expected);
     }
+}
+
+#[test]
+fn a_service_should_have_one_primary_and_a_new_one_is_reported() {
+    let (mut fleet, mut watch) = (Fleet::new(2), Watch::default());
+    fleet.up(&json!({"db": {"replicas": 2, "primary": {}}}));
+    fleet.state.journals.clear();
+    for (seconds, terms, expected) in [
+        (0, [0, 0], "no_primary db 120s"),
+        (0, [1, 0], ""),
+        (0, [0, 0], "no_primary db 10s"),
+        (0, [0, 2], "primary_changed dbp-db-2 2s"),
+        (60, [0, 2], ""),
+        (0, [1, 2], "two_primaries db 10s"),
+    ] {
+        for (name, term) in ["p-db-1", "p-db-2"].into_iter().zip(terms) {
+            fleet.report(name).role =
+                Some(if term > 0 { Role::Primary { term } } else { Role::Replica });
+        }
+        fleet.state.now += seconds;
+        planner::plan(&fleet.state, ["p"], 1)[0].apply_to(&mut fleet.state);
+        watch.now = fleet.state.now;
+        assert_eq!(watch.look(&fleet.state), expected, "{terms:?}");
+    }
+    assert!(watch.open[0].text.ends_with("p-db-2 has taken over last, and gets the connections"));
+    fleet.state.live.remove("h1");
+    assert!(!watch.look(&fleet.state).contains("primar"));
 }

@@ -22,6 +22,11 @@ fn what_the_fleet_cannot_do_is_refused_with_file_and_line() {
         ("volumes: [{type: npipe, source: x, target: /y}]", "", 3, "npipe"),
         ("x-singleton: maybe", "", 3, "x-singleton must be true or false"),
         ("x-singleton: true, scale: 2", "", 3, "x-singleton allows only one copy"),
+        ("x-store: {}", "", 3, "x-store must be true or false"),
+        ("x-store: true, network_mode: host", "", 3, "remove network_mode: host"),
+        ("x-store: true, network_mode: 'service:b'", "  b: {image: box}", 3, "remove network_mode: service:b"),
+        ("x-store: true, runtime: runsc", "", 3, "its own kernel"),
+        ("x-store: true, environment: [CONSUL_HTTP_TOKEN=x]", "", 3, "x-store sets CONSUL_HTTP_TOKEN"),
         ("x-autoscale: 3", "", 3, "write { min: 2"),
         ("x-autoscale: {max: 3, cpus: 60%}", "", 3, "unknown field `cpus`"),
         ("x-autoscale: {max: 3}", "", 3, "it needs cpu, memory or connections"),
@@ -142,9 +147,11 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
             "x-heal",
             "x-ingress",
             "x-placement",
+            "x-primary",
             "x-publish",
             "x-rebalance",
-            "x-singleton"
+            "x-singleton",
+            "x-store"
         ]
     );
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));

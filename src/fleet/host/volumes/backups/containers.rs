@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use bollard::Docker;
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State, MountPoint};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
+use engines::backups::ServiceData;
 use engines::volumes::Result;
 use fleet_types::labels;
 
@@ -55,13 +56,17 @@ impl Container {
         all.iter().filter_map(Self::service).collect()
     }
 
-    /// A copy of a service, if possible one that runs.
-    pub(super) async fn of(engine: &Docker, service: &str) -> Result<Option<Self>> {
+    /// A container with this data, if possible one that runs.
+    pub(super) async fn of(engine: &Docker, data: &ServiceData) -> Result<Option<Self>> {
+        let number = data.copy.map(|number| number.to_string());
         let all = Self::all(engine)
             .await?
             .into_iter()
-            .filter(|own| own.label(labels::COMPOSE_ONE_OFF) != Some("True"));
-        Ok(all.filter(|own| own.service().as_deref() == Some(service)).max_by_key(Self::is_alive))
+            .filter(|own| own.label(labels::COMPOSE_ONE_OFF) != Some("True"))
+            .filter(|own| {
+                number.is_none() || own.label(labels::COMPOSE_NUMBER) == number.as_deref()
+            });
+        Ok(all.filter(|own| own.service() == Some(data.name())).max_by_key(Self::is_alive))
     }
 
     pub(super) fn id(&self) -> &str {

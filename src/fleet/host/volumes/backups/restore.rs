@@ -3,6 +3,7 @@
 //! All parts are first brought beside their places, while the service may run. Then each changes places with the present data.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -27,6 +28,8 @@ use crate::files::{present, remove_all};
 
 /// The folder for a backup of which some is missing.
 const PARTIAL: &str = "partial";
+/// This file tells a copy that it has to become the primary, although its data is that of a replica.
+const RESTORED: &str = ".portolan-restored";
 
 /// The restored anonymous volumes of a service that has no container on this host yet. Its first one takes them.
 pub(crate) struct Seeds(PathBuf);
@@ -184,13 +187,12 @@ impl Working<'_> {
     async fn bring(&self, data: &ServiceData, fetched: &Path, arrived: &mut Arrived) -> Result {
         let owners = self.owners(data, fetched).await?;
         let now = time::wall_seconds();
-        let anonymous = Container::of(&self.shelf.engine, &data.name())
-            .await?
-            .map(|own| own.anonymous_volumes());
+        let anonymous =
+            Container::of(&self.shelf.engine, data).await?.map(|own| own.anonymous_volumes());
         for part in &data.parts {
             let source = content(fetched, folder_of(part))?;
             let volume = match (part, &anonymous) {
-                (Part::Volume(name), _) => name.clone(),
+                (Part::Volume(name), _) => data.volume(name),
                 (Part::Anonymous(target), Some(present)) => {
                     let gone = || {
                         failure(format!(
@@ -220,9 +222,14 @@ impl Working<'_> {
                 .create(&incoming, [(INCOMING.to_owned(), volume.clone())].into())
                 .await?
                 .path;
-            let inode = on_thread(move || bring_volume(&source, &folder, owners)).await?;
-            let (labels, old) =
-                (data.labels.get(&volume).cloned().unwrap_or_default(), old_name(&volume, now));
+            let target = folder.clone();
+            let inode = on_thread(move || bring_volume(&source, &target, owners)).await?;
+            if part.is_per_copy() {
+                on_thread(move || Ok(mark_as_restored(&folder)?)).await?;
+            }
+            let labels =
+                part.volume().and_then(|name| data.labels.get(name)).cloned().unwrap_or_default();
+            let old = old_name(&volume, now);
             arrived.volumes.push(Installation { volume, incoming, inode, labels, old });
         }
         Ok(())
@@ -254,7 +261,7 @@ impl Working<'_> {
         step: &RestoreStep,
         fetched: &Path,
     ) -> Result<Vec<String>> {
-        let container = Container::of(&self.shelf.engine, &data.name()).await?;
+        let container = Container::of(&self.shelf.engine, data).await?;
         let mut sources = self.sources(data, container.as_ref(), fetched).await?;
         let found = data.parts.first().and_then(|part| sources.remove_entry(part));
         let (part, folder) =
@@ -305,6 +312,16 @@ impl Working<'_> {
         }
         Ok(earlier)
     }
+}
+
+/// The file gets the owner of the volume, because a database may have to read all files there.
+fn mark_as_restored(volume: &Path) -> io::Result<()> {
+    let path = volume.join(RESTORED);
+    remove_all(&path)?;
+    let folder = fs::File::open(volume)?;
+    let owner = folder.metadata()?;
+    fchown(fs::File::create_new(path)?, Some(owner.uid()), Some(owner.gid()))?;
+    folder.sync_all()
 }
 
 pub(super) async fn delete(path: PathBuf) -> Result {

@@ -15,17 +15,21 @@ use engines::backups::{Event, HOLES_FILE, Order, RANGE_FILE, Result, failure, fo
 use engines::volumes::on_thread;
 use fleet_types::backups::{Doubt, Method, Part, Saved};
 use futures::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::super::archive::Survey;
 use super::super::paths;
 use super::containers::Container;
 use super::moment::{Pause, Writers};
 use super::sources::origin_of;
+use super::trial::words_of;
 use super::worker::{Server, Working};
 use super::working_copy::{Prepared, WorkingCopy};
 use super::{command, freeze, room};
 use crate::files::remove_all;
+
+/// How long the health check of a copy may take before its pause.
+const CHECK_MAX: Duration = Duration::from_secs(30);
 
 /// One backup under way.
 struct Capture<'a> {
@@ -99,6 +103,11 @@ impl Working<'_> {
         for capture in all.iter_mut().flatten() {
             capture.result = server.attend(self.run_ahead(capture)).await;
         }
+        for capture in all.iter_mut().flatten() {
+            if capture.result.is_ok() {
+                capture.result = Box::pin(self.check_copy(capture.order)).await;
+            }
+        }
         let mut paused: Group<'_, '_> = all.iter_mut().flatten().collect();
         let has_unfinished = paused.iter().any(|capture| capture.saved.lacked_room);
         paused.retain(|capture| capture.result.is_ok() && !matches!(capture.way, Way::Command(_)));
@@ -115,7 +124,7 @@ impl Working<'_> {
 
     async fn prepare<'a>(&self, order: &'a Order) -> Result<Capture<'a>> {
         let folder = self.folder_for(&order.data)?;
-        let container = Container::of(&self.shelf.engine, &order.data.name()).await?;
+        let container = Container::of(&self.shelf.engine, &order.data).await?;
         let method = order.rule.method.clone();
         let sources = match self.sources(&order.data, container.as_ref(), &folder).await {
             Err(_) if matches!(method, Method::Command(_)) => [].into(),
@@ -157,9 +166,8 @@ impl Working<'_> {
             Way::Copy(_) => Ok(()),
             Way::Direct(_) => self.send_ahead(&capture.copy, &mut capture.saved).await,
             Way::Command(words) => {
-                let container = Container::of(engine, &capture.saved.service)
-                    .await?
-                    .filter(Container::is_alive);
+                let container =
+                    Container::of(engine, &capture.order.data).await?.filter(Container::is_alive);
                 let container =
                     container.ok_or_else(|| failure("no container runs for the command"))?;
                 let file = capture.copy.data().join(folder_of(&Part::Output));
@@ -171,20 +179,40 @@ impl Working<'_> {
         }
     }
 
+    /// Runs the health check of a single copy. The Engine still calls one healthy that has just begun to fill anew.
+    async fn check_copy(&self, order: &Order) -> Result {
+        if order.data.copy.is_none() || matches!(order.rule.method, Method::Command(_)) {
+            return Ok(());
+        }
+        let engine = &self.shelf.engine;
+        let container = Container::of(engine, &order.data).await?;
+        let container = container.ok_or_else(|| failure("the copy has no container"))?;
+        let config = engine.inspect_container(container.id(), None).await?.config;
+        let words = words_of(&config.and_then(|config| config.healthcheck).unwrap_or_default());
+        if words.is_empty() {
+            return Ok(());
+        }
+        match timeout(CHECK_MAX, command::run(engine, container.id(), words, None)).await {
+            Ok(Ok(0)) => Ok(()),
+            _ => Err(failure(format!("{} fails its health check", container.name()))),
+        }
+    }
+
     /// Brings all to one moment.
     async fn capture(&self, server: &mut Server<'_>, all: Group<'_, '_>) -> Result {
         let engine = &self.shelf.engine;
         server.meet().await?;
         let mut stopped = BTreeSet::new();
         for capture in &all {
-            if capture.order.rule.method == Method::Stop {
+            // The name of a service would stop all its copies. The server stops a single one by its volumes.
+            if capture.order.rule.method == Method::Stop && capture.order.data.copy.is_none() {
                 stopped.extend(Container::services(
                     &Container::using(engine, &capture.sources(), false).await?,
                 ));
                 stopped.insert(capture.saved.service.clone());
             }
         }
-        if !stopped.is_empty() {
+        if all.iter().any(|capture| capture.order.rule.method == Method::Stop) {
             server.report(Event::Stop(stopped)).await?;
         }
         let mut groups = Vec::<(Writers, Group<'_, '_>)>::new();
@@ -256,7 +284,7 @@ impl Working<'_> {
             capture.survey().await?;
         }
         let Capture { order, copy, mut saved, .. } = capture;
-        saved.doubts = self.left_out(&saved, &copy.sources).await?;
+        saved.doubts = self.left_out(&order.data, &saved, &copy.sources).await?;
         saved.doubts.extend(Doubt::of_sizes(&saved.parts, &order.usual));
         saved.doubts.retain(|doubt| !order.accepted.contains(doubt));
         let disk = |path: &Path| path.metadata().ok().map(|found| found.dev());

@@ -34,7 +34,7 @@ impl Working<'_> {
         }
         for part in &data.parts {
             let source = match part {
-                Part::Volume(name) => self.shelf.get(name).await?.path,
+                Part::Volume(name) => self.shelf.get(&data.volume(name)).await?.path,
                 Part::Path(path) => tokio::fs::canonicalize(path)
                     .await
                     .map_err(|error| failure(format!("{path}: {error}")))?,
@@ -57,6 +57,7 @@ impl Working<'_> {
     /// The signs that the service has data beside this backup.
     pub(super) async fn left_out(
         &self,
+        data: &ServiceData,
         saved: &Saved,
         sources: &BTreeMap<Part, PathBuf>,
     ) -> Result<BTreeSet<Doubt>> {
@@ -70,7 +71,7 @@ impl Working<'_> {
             );
             return Ok(doubts);
         }
-        let Some(container) = Container::of(engine, &saved.service).await? else {
+        let Some(container) = Container::of(engine, data).await? else {
             return Ok(doubts);
         };
         let files = sources.values().filter(|path| path.is_file());

@@ -132,8 +132,8 @@ impl Working<'_> {
             if delivery.tree.is_none() {
                 deliver(&path, &delivery, false)?;
             } else {
-                let real = super::containers::Container::of(&self.shelf.engine, &trial.data.name())
-                    .await?;
+                let real =
+                    super::containers::Container::of(&self.shelf.engine, &trial.data).await?;
                 let present = real.and_then(|real| real.source_of(&delivery.target));
                 let present = present
                     .or(delivery.original.map(|original| original.path.into()))
@@ -189,7 +189,7 @@ impl Working<'_> {
 }
 
 /// The command of a health check. The Engine would wait for its interval.
-fn words_of(check: &HealthConfig) -> Vec<String> {
+pub(super) fn words_of(check: &HealthConfig) -> Vec<String> {
     match check.test.as_deref().unwrap_or_default() {
         [kind, words @ ..] if kind == "CMD" => words.to_vec(),
         [kind, words @ ..] if kind == "CMD-SHELL" => {
