@@ -14,7 +14,7 @@ PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
 
 .PHONY: run package image test test-hosts bench lint fmt docs demo crash failpoints burst schedule partition resize rolling encryption
-.PHONY: large-snapshot slow-machines datacenters kubernetes etcd-parity zookeeper-parity routines machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
+.PHONY: databases failover-speed large-snapshot slow-machines datacenters kubernetes etcd-parity zookeeper-parity routines machines timing screenshots backup-speed volume-speed files-speed compose-parity balance-speed compose-speed update-speed pressure containers network-speed network-steps network-parity network-scale pool simulate fuzz jepsen jepsen-planted power setup build clean help
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 10
@@ -127,6 +127,18 @@ balance-speed: setup ## the address of a service beside that of its copy, also a
 update-speed: build ## an update of ten copies, and the last failed request after a power cut: ROUNDS
 	tests/hosts/engines get
 	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} $(MEASURED) compose::updates compose::addresses
+
+databases: build ## PostgreSQL of examples/ in random faults, then Redis and MinIO, and whether a write is lost: FAULTS, SEED
+	tests/hosts/engines get
+	tests/hosts/database
+	EXAMPLE=redis FAULTS='power_cut update' tests/hosts/database
+	EXAMPLE=minio FAULTS='power_cut update' tests/hosts/database
+
+failover-speed: build ## how long writes to PostgreSQL pause in an update and after a power cut, also with Patroni's shortest timeouts
+	tests/hosts/engines get
+	PORTOLAN_BENCHMARK=1 FAULTS='update power_cut update power_cut update power_cut' tests/hosts/database
+	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='20 1 3' tests/hosts/database
+	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='7 1 3' tests/hosts/database
 
 volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
 	tests/hosts/engines get

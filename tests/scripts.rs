@@ -11,8 +11,19 @@ use crate::harness::{program, setting, shared_input, skip};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The files of `tests/hosts` that are no scenario: tools, shared functions and benchmarks.
-const NOT_SCENARIOS: [&str; 9] =
-    ["common", "debian", "engines", "functions", "machines", "steps", "compose", "scale", "speed"];
+const NOT_SCENARIOS: [&str; 11] = [
+    "common",
+    "debian",
+    "engines",
+    "examples",
+    "functions",
+    "in-memory",
+    "machines",
+    "steps",
+    "compose",
+    "scale",
+    "speed",
+];
 
 /// Defines a test for each script of `tests/hosts`, with the variables that shorten it.
 macro_rules! scenarios {
@@ -33,6 +44,7 @@ scenarios! {
     check: [],
     cni: [],
     containers: [],
+    database: [("FAULTS", "power_cut update")],
     drift: [("STEPS", "40"), ("SEED", "2")],
     harmless: [],
     image: [],
@@ -91,13 +103,18 @@ mod released {
     #[test]
     fn fleet() {
         let Some(script) = shared_input("released/fleet") else { return };
-        run_on_hosts(&script, &["42155b5"], &[]);
+        run_on_empty_disk(&script, "42155b5");
     }
 
     #[test]
     fn fleet_with_backups() {
         let Some(script) = shared_input("released/fleet") else { return };
-        run_on_hosts(&script, &["2b8c2bd"], &[]);
+        run_on_empty_disk(&script, "2b8c2bd");
+    }
+
+    /// The script counts the open alerts, and its hosts would raise some if this machine's disk is nearly full.
+    fn run_on_empty_disk(script: &std::path::Path, release: &str) {
+        run_on_hosts("tests/hosts/in-memory".as_ref(), &[script.to_str().unwrap(), release], &[]);
     }
 }
 
