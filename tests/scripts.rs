@@ -44,7 +44,7 @@ scenarios! {
     check: [],
     cni: [],
     containers: [],
-    database: [("FAULTS", "power_cut update")],
+    database: [("FAULTS", "power_cut partition")],
     drift: [("STEPS", "40"), ("SEED", "2")],
     harmless: [],
     image: [],
