@@ -5,10 +5,14 @@
 CARGO ?= cargo
 SHELL := /bin/bash
 
+# The program that is measured: by default the one of the Debian package. With PROGRAM=path, that file is taken as it is.
+PROGRAM ?= target/package/unpacked/usr/bin/portolan
 # Runs the process tests whose names follow, one at a time. `make test` or `make test-hosts` runs each of them too, in a shorter form.
 LONG = .ci/nextest run --workspace --locked --test all --profile long --no-capture
-# The same against the release program, with the limits on time that `make test` only prints.
-MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY="$(CURDIR)/target/release/portolan" $(LONG)
+# The same against the measured program, with the limits on time that `make test` only prints.
+MEASURED = PORTOLAN_BENCHMARK=1 PORTOLAN_TEST_BINARY="$(abspath $(PROGRAM))" $(LONG)
+# Runs a test that simulates many hosts or members, with their code optimized.
+SIMULATED = $(CARGO) test --locked --config benches/simulations.toml
 # The parts of `make machines`. tests/hosts/traffic explains them; the last two need machines of their own.
 PARTS ?= refusal switch backup rate port mtu reboot removal upgrade tutorial
 TRAFFIC_PARTS = $(filter-out upgrade tutorial,$(PARTS))
@@ -37,6 +41,15 @@ client-macos: ## `cargo check` of the client for macOS, after `rustup target add
 
 package: build ## Debian packages in target/package
 	.ci/package
+
+.PHONY: program performance
+ifeq ($(origin PROGRAM),file)
+program: build
+	packages=$$(.ci/package) && dpkg-deb --extract "$$(head -n 1 <<<"$$packages")" target/package/unpacked
+else
+program: setup
+	@test -f "$(PROGRAM)" -a -x "$(PROGRAM)" || { echo "PROGRAM=$(PROGRAM): there is no such program" >&2; exit 1; }
+endif
 
 release: setup ## deb, rpm and tar for amd64 and arm64 and for older systems, in target/dist: PROFILE
 	.ci/release
@@ -82,59 +95,59 @@ demo: build ## three nodes, containers with checks, a leader killed, DNS before 
 crash: setup ## 200 rounds of kill -9 under a writing load, replicas compared
 	PORTOLAN_CRASH_ROUNDS=$${ROUNDS:-200} $(LONG) crash::
 
-pressure: build ## busy clients, and how long all others wait: CASES
-	tests/peers/pressure target/release/portolan $(CASES)
+pressure: program ## busy clients, and how long all others wait: CASES
+	tests/peers/pressure "$(PROGRAM)" $(CASES)
 
 failpoints: setup ## three servers die at each point in the code, one after another, under a load: POINTS
 	PORTOLAN_FAILPOINT=$${POINTS:-all} $(LONG) failpoints::
 
-burst: build ## 5,000 registrations at once, 10,000 idle reads; the real Consul beside
+burst: program ## 5,000 registrations at once, 10,000 idle reads; the real Consul beside
 	.ci/peers
 	PORTOLAN_BURST_SERVICES=5000 PORTOLAN_IDLE_READS=10000 $(MEASURED) load::
 
-schedule: setup ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers, and autoscaling: SIZE, CONTAINERS, PROJECTS
+schedule: program ## 1,000 simulated hosts, three real servers, ten projects of 5,000 containers, and autoscaling: SIZE, CONTAINERS, PROJECTS
 	PORTOLAN_SCHEDULE_HOSTS=$${SIZE:-1000} PORTOLAN_SCHEDULE_CONTAINERS=$${CONTAINERS:-5000} \
 	PORTOLAN_SCHEDULE_PROJECTS=$${PROJECTS:-10} PORTOLAN_SCHEDULE_IDLE_SECONDS=30 PORTOLAN_SCHEDULE_BACK=1 \
-	$(CARGO) test --release --locked --test all secure::scale:: -- --nocapture --test-threads=1
+	PORTOLAN_TEST_BINARY="$(abspath $(PROGRAM))" $(SIMULATED) --workspace --test all secure::scale:: -- --nocapture --test-threads=1
 
-timing: build ## the limits on time of registrations, failovers, sessions and failure detection
+timing: program ## the limits on time of registrations, failovers, sessions and failure detection
 	$(MEASURED) -E 'test(/^(api::(blocking|docker_store)|cluster|containers|identity|pool)::/)'
 
-partition: build ## five servers in network namespaces, every cut three times
+partition: program ## five servers in network namespaces, every cut three times
 	PORTOLAN_PARTITION_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
-slow-machines: build ## idle elections and failovers by round trip and sync time; Consul and etcd beside
+slow-machines: program ## idle elections and failovers by round trip and sync time; Consul and etcd beside
 	.ci/peers
 	$(MEASURED) slow_machines::
 
-large-snapshot: build ## the time and the memory to save and restore a large store: MB
+large-snapshot: program ## the time and the memory to save and restore a large store: MB
 	PORTOLAN_SNAPSHOT_MB=$${MB:-3000} $(MEASURED) large_snapshot::a_large
 
-datacenters: build ## three sites with delay, loss and NAT: remote reads, failovers, and local reads while a link is cut
+datacenters: program ## three sites with delay, loss and NAT: remote reads, failovers, and local reads while a link is cut
 	$(MEASURED) datacenters::distance::
 
-resize: build ## one server to five to three under 1,000 writes a second and more
+resize: program ## one server to five to three under 1,000 writes a second and more
 	PORTOLAN_RESIZE_WRITERS=$${WRITERS:-64} $(MEASURED) $@::
 
-rolling: build ## three servers restarted and replaced one at a time, three times, under load
+rolling: program ## three servers restarted and replaced one at a time, three times, under load
 	PORTOLAN_ROLLING_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
-containers: build ## all scenarios on Docker hosts at length and with their limits on time; then 5,000 simulated containers
+containers: program ## all scenarios on Docker hosts at length and with their limits on time; then 5,000 simulated containers
 	.ci/peers --all
 	OUTAGE=60 STEPS=100 PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} $(MEASURED) docker_hosts:: scripts::hosts:: containers::five_hundred
 
 .PHONY: over-ssh
-over-ssh: build ## the setup of hosts from a laptop through an operator's mistakes, and an upgrade under load: SUITE
+over-ssh: program ## the setup of hosts from a laptop through an operator's mistakes, and an upgrade under load: SUITE
 	tests/hosts/engines get
 	tests/hosts/debian get
-	tests/hosts/setup
-	$(if $(filter bullseye,$(SUITE)),,PART=upgrade tests/hosts/setup)
+	tests/hosts/setup "$(PROGRAM)"
+	$(if $(filter bullseye,$(SUITE)),,PART=upgrade tests/hosts/setup "$(PROGRAM)")
 
-machines: build ## virtual machines with Debian's kernel: encryption between hosts, an upgrade, the tutorial: PARTS, ROUNDS
+machines: program ## virtual machines with Debian's kernel: encryption between hosts, an upgrade, the tutorial: PARTS, ROUNDS
 	.ci/peers --all
-	$(if $(TRAFFIC_PARTS),PORTOLAN_BENCHMARK=1 PARTS='$(TRAFFIC_PARTS)' tests/hosts/traffic)
-	$(if $(filter upgrade,$(PARTS)),PARTS=upgrade tests/hosts/traffic)
-	$(if $(filter tutorial,$(PARTS)),KIND=machines tests/hosts/tutorial)
+	$(if $(TRAFFIC_PARTS),PORTOLAN_BENCHMARK=1 PARTS='$(TRAFFIC_PARTS)' tests/hosts/traffic "$(PROGRAM)")
+	$(if $(filter upgrade,$(PARTS)),PARTS=upgrade tests/hosts/traffic "$(PROGRAM)")
+	$(if $(filter tutorial,$(PARTS)),KIND=machines tests/hosts/tutorial "$(PROGRAM)")
 
 screenshots: setup ## the pictures in docs/images, from three Docker hosts and Chromium; those of all pages in target/screenshots
 	.ci/peers --all
@@ -142,92 +155,97 @@ screenshots: setup ## the pictures in docs/images, from three Docker hosts and C
 	PORTOLAN_SCREENSHOTS="$(CURDIR)/target/screenshots" $(LONG) compose::web::
 	cp target/screenshots/{overview-light,overview-phone,container-dark,project-light}.png docs/images/
 
-compose-speed: build ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS
+compose-speed: program ## `compose up` beside Docker Compose, and how soon the copies of a dead host run elsewhere: ROUNDS
 	tests/hosts/engines get
 	.ci/peers
-	PORTOLAN_BENCHMARK=1 tests/hosts/compose target/release/portolan
+	PORTOLAN_BENCHMARK=1 tests/hosts/compose "$(PROGRAM)"
 	$(MEASURED) the_copies_of_a_dead_host
 
 balance-speed: setup ## the address of a service beside that of its copy, also among 1,000 services: ROUNDS
 	BALANCE_ROUNDS=$${ROUNDS:-100} $(CARGO) test --workspace --locked --lib among_a_thousand -- --nocapture
 
-update-speed: build ## an update of ten copies, and the last failed request after a power cut: ROUNDS
+update-speed: program ## an update of ten copies, and the last failed request after a power cut: ROUNDS
 	tests/hosts/engines get
 	PORTOLAN_UPDATE_ROUNDS=$${ROUNDS:-3} $(MEASURED) compose::updates compose::addresses
 
-databases: build ## PostgreSQL of examples/ in random faults, then Redis and MinIO, and whether a write is lost: FAULTS, SEED
+databases: program ## PostgreSQL of examples/ in random faults, then Redis and MinIO, and whether a write is lost: FAULTS, SEED
 	tests/hosts/engines get
-	tests/hosts/database
-	EXAMPLE=redis FAULTS='power_cut update' tests/hosts/database
-	EXAMPLE=minio FAULTS='power_cut update' tests/hosts/database
+	tests/hosts/database "$(PROGRAM)"
+	EXAMPLE=redis FAULTS='power_cut update' tests/hosts/database "$(PROGRAM)"
+	EXAMPLE=minio FAULTS='power_cut update' tests/hosts/database "$(PROGRAM)"
 
-anywhere: build ## hosts behind NAT, at home and with only IPv6, also with new addresses, firewalls and a lost relay: PARTS
+anywhere: program ## hosts behind NAT, at home and with only IPv6, also with new addresses, firewalls and a lost relay: PARTS
 	tests/hosts/engines get
-	tests/hosts/anywhere
+	tests/hosts/anywhere "$(PROGRAM)"
 
-failover-speed: build ## how long writes to PostgreSQL pause in an update and after a power cut, also with Patroni's shortest timeouts
+failover-speed: program ## how long writes to PostgreSQL pause in an update and after a power cut, also with Patroni's shortest timeouts
 	tests/hosts/engines get
-	PORTOLAN_BENCHMARK=1 FAULTS='update power_cut update power_cut update power_cut' tests/hosts/database
-	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='20 1 3' tests/hosts/database
-	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='7 1 3' tests/hosts/database
+	PORTOLAN_BENCHMARK=1 FAULTS='update power_cut update power_cut update power_cut' tests/hosts/database "$(PROGRAM)"
+	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='20 1 3' tests/hosts/database "$(PROGRAM)"
+	PORTOLAN_BENCHMARK=1 FAULTS='power_cut power_cut' TIMEOUTS='7 1 3' tests/hosts/database "$(PROGRAM)"
 
-volume-speed: build ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
+volume-speed: program ## a PostgreSQL volume backed up, restored and moved beside `tar | nc`, with power cuts: MB, CUTS
 	tests/hosts/engines get
 	PORTOLAN_VOLUME_MB=$${MB:-1000} PORTOLAN_VOLUME_CUTS=$${CUTS:-12} $(MEASURED) compose::volumes
 
-backup-speed: build ## backups of PostgreSQL beside restic, their restores, and faults: MB, BACKUPS; PORTOLAN_REFLINKS=1 for XFS
+backup-speed: program ## backups of PostgreSQL beside restic, their restores, and faults: MB, BACKUPS; PORTOLAN_REFLINKS=1 for XFS
 	.ci/peers --all
 	PORTOLAN_BACKUP_MB=$${MB:-1000} PORTOLAN_BACKUPS=$${BACKUPS:-20} PORTOLAN_BACKUP_CUTS=1 $(MEASURED) compose::bucket
 
-files-speed: build ## a folder on its way to two more hosts beside `tar | nc`, and `up` with and without an edit: FILES
+files-speed: program ## a folder on its way to two more hosts beside `tar | nc`, and `up` with and without an edit: FILES
 	tests/hosts/engines get
 	PORTOLAN_FILES=$${FILES:-20000} $(MEASURED) compose::files
 
-compose-parity: build ## random steps with Docker Compose on one host and on three of ours, and whether any result differs: STEPS, SEED
+.PHONY: dry-run-speed
+dry-run-speed: program ## `up --dry-run` for chains of 500 and of 2,000 services: ROUNDS
+	tests/hosts/engines get
+	tests/hosts/dry-run "$(PROGRAM)"
+
+compose-parity: program ## random steps with Docker Compose on one host and on three of ours, and whether any result differs: STEPS, SEED
 	tests/hosts/engines get
 	.ci/peers
 	PORTOLAN_PARITY_STEPS=$${STEPS:-2000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) compose::parity
 
-network-speed: build ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
+network-speed: program ## the network between containers on two hosts; Docker's overlay and the plain link beside: ROUNDS
 	tests/hosts/engines get
 	.ci/peers
-	PORTOLAN_BENCHMARK=1 tests/hosts/speed target/release/portolan
+	PORTOLAN_BENCHMARK=1 tests/hosts/speed "$(PROGRAM)"
 
-network-steps: build ## random steps on three hosts with Docker, and whether any host differs at the end: STEPS, SEED
+network-steps: program ## random steps on three hosts with Docker, and whether any host differs at the end: STEPS, SEED
 	tests/hosts/engines get
-	STEPS=$${STEPS:-1000} tests/hosts/drift target/release/portolan
+	STEPS=$${STEPS:-1000} tests/hosts/drift "$(PROGRAM)"
 
-network-parity: build ## random operations of Docker on bridges and on networks over three hosts, and whether containers see a difference: STEPS, SEED
+network-parity: program ## random operations of Docker on bridges and on networks over three hosts, and whether containers see a difference: STEPS, SEED
 	tests/hosts/engines get
 	.ci/peers
-	tests/hosts/parity target/release/portolan
+	tests/hosts/parity "$(PROGRAM)"
 
-network-scale: build ## 200 hosts with simulated containers: what agents cost, how soon all know a new container: SIZE, CONTAINERS, ROUNDS
-	PORTOLAN_BENCHMARK=1 tests/hosts/scale target/release/portolan
+network-scale: program ## 200 hosts with simulated containers: what agents cost, how soon all know a new container: SIZE, CONTAINERS, ROUNDS
+	PORTOLAN_BENCHMARK=1 tests/hosts/scale "$(PROGRAM)"
 
-kubernetes: build ## the API server and all controllers of Kubernetes on three servers, whose leader is killed: OBJECTS
+kubernetes: program ## the API server and all controllers of Kubernetes on three servers, whose leader is killed: OBJECTS
 	tests/peers/get --clients
 	OBJECTS=$${OBJECTS:-500} CONTROLLERS='*' $(MEASURED) etcd::clients::kubernetes::
 
-etcd-parity: build ## random requests to the real etcd and to our servers, and whether any answer differs: STEPS, SEED
+etcd-parity: program ## random requests to the real etcd and to our servers, and whether any answer differs: STEPS, SEED
 	.ci/peers
 	PORTOLAN_PARITY_STEPS=$${STEPS:-20000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) etcd::differential::
 
-zookeeper-parity: build ## random requests to the real ZooKeeper and to our servers, and whether any answer or event differs: STEPS, SEED
+zookeeper-parity: program ## random requests to the real ZooKeeper and to our servers, and whether any answer or event differs: STEPS, SEED
 	tests/peers/get --clients
 	PORTOLAN_PARITY_STEPS=$${STEPS:-50000} PORTOLAN_PARITY_SEED=$${SEED:-1} $(MEASURED) zookeeper::differential::
 
-routines: build ## operators' routines in a random order, on members of etcd and of ZooKeeper: ROUNDS, SEED
+routines: program ## operators' routines in a random order, on members of etcd and of ZooKeeper: ROUNDS, SEED
 	tests/peers/get --clients
 	PORTOLAN_ROUTINES_ROUNDS=$${ROUNDS:-10} PORTOLAN_ROUTINES_SEED=$${SEED:-1} $(MEASURED) routines::
 
-encryption: build ## five nodes under a key that changes every 10 s, for five minutes
+encryption: program ## five nodes under a key that changes every 10 s, for five minutes
 	.ci/peers
 	PORTOLAN_ROTATION_SECONDS=$${DURATION:-300} $(MEASURED) $@::
 
 pool: setup ## simulated pools of 1,000 and of 5,000 members: up to 18 minutes for each, 6 GB
 	PORTOLAN_POOL_MEMBERS=$${MEMBERS:-1000,5000} PORTOLAN_POOL_LOSS=$${LOSS:-0,10,100} \
-	$(CARGO) test --release --locked -p portolan-gossip sim::the_dead -- --nocapture
+	$(SIMULATED) -p portolan-gossip --lib sim::the_dead -- --nocapture
 
 # openraft's own validation takes more than a third of a seed's time; the seeds of `make test` keep it.
 simulate: setup ## servers on simulated disks and networks, from seeds: FROM, SEEDS, JOBS
@@ -253,10 +271,14 @@ power: build ## 100 power cuts of one server, and 100 of three
 jepsen-planted: setup ## every planted bug: what found it, and after how many seeds
 	.ci/planted
 
-bench: build ## side by side with the real Consul, etcd and ZooKeeper: throughput, latency, memory
+bench: program ## side by side with the real Consul, etcd and ZooKeeper: throughput, latency, memory: BENCH, PROGRAM
 	$(CARGO) build --release --locked -p portolan-bench
 	.ci/peers
-	target/release/portolan-bench $(BENCH)
+	$(if $(filter --etcd-api,$(BENCH)),-tests/peers/etcd-benchmark)
+	target/release/portolan-bench --ours "$(PROGRAM)" $(BENCH)
+
+performance: program ## the commands behind all tables of docs/performance.md, with their output in target/performance: PARTS, PROGRAM
+	benches/performance "$(PROGRAM)"
 
 clean: ## build results; the RocksDB cache stays
 	$(CARGO) clean
