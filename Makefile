@@ -132,6 +132,10 @@ resize: program ## one server to five to three under 1,000 writes a second and m
 rolling: program ## three servers restarted and replaced one at a time, three times, under load
 	PORTOLAN_ROLLING_ROUNDS=$${ROUNDS:-3} $(MEASURED) $@::
 
+.PHONY: soak
+soak: program ## three protocols, 1,000 watchers and a leader killed every five minutes: lost writes, memory: MINUTES, RATE
+	PORTOLAN_SOAK_MINUTES=$${MINUTES:-60} PORTOLAN_SOAK_RATE=$${RATE:-240} $(MEASURED) $@::run::
+
 containers: program ## all scenarios on Docker hosts at length and with their limits on time; then 5,000 simulated containers
 	.ci/peers --all
 	OUTAGE=60 STEPS=100 PORTOLAN_CONTAINERS=$${CONTAINERS:-5000} $(MEASURED) docker_hosts:: scripts::hosts:: containers::five_hundred
