@@ -1,18 +1,23 @@
-//! A minimal gRPC client: one HTTP/2 connection, one call at a time.
+//! A minimal gRPC client: one HTTP/2 connection, one call at a time for each caller.
 //!
 //! The caller encodes the messages. The calling task also drives the connection, which saves a
 //! switch between tasks for each call. Nothing is read between calls; servers tolerate that for
-//! longer than the benchmark ever pauses. Source: gRPC, "gRPC over HTTP2".
+//! longer than the benchmark ever pauses. Only a connection with several callers has its own task.
+//! Source: gRPC, "gRPC over HTTP2".
 
 use std::future::poll_fn;
 use std::io::{self, Error, ErrorKind};
 use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
 use http_crate::{HeaderMap, Method, Request, StatusCode, Version, header};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 
 /// Length of the prefix of a message: a flag for compression, and the length.
 pub(crate) const FRAME_BYTES: usize = 5;
@@ -23,8 +28,20 @@ const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Connection {
     sender: SendRequest<Bytes>,
-    driver: h2::client::Connection<TcpStream, Bytes>,
+    driver: Driver,
     body: Vec<u8>,
+}
+
+/// The future that reads and writes the socket.
+type Transport = h2::client::Connection<TcpStream, Bytes>;
+
+/// What polls the transport.
+#[derive(Debug)]
+enum Driver {
+    /// The only caller, during its calls.
+    Caller(Box<Transport>),
+    /// A task that ends with the last handle of the connection.
+    Shared { _task: Arc<JoinSet<Result<(), h2::Error>>> },
 }
 
 /// The result of a call.
@@ -39,29 +56,75 @@ pub(crate) struct Answer<'a> {
 impl Connection {
     /// Connects to `server` and does the HTTP/2 handshake.
     pub(crate) async fn open(server: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(server).await?;
-        stream.set_nodelay(true)?;
-        let (sender, driver) = h2::client::handshake(stream).await.map_err(io_error)?;
-        Ok(Self { sender, driver, body: Vec::new() })
+        let (sender, transport) = handshake(server).await?;
+        Ok(Self { sender, driver: Driver::Caller(Box::new(transport)), body: Vec::new() })
+    }
+
+    /// Opens one connection, and returns any number of handles whose calls run side by side on it.
+    pub(crate) async fn open_shared(server: SocketAddr) -> io::Result<impl Iterator<Item = Self>> {
+        let (sender, transport) = handshake(server).await?;
+        let task = Arc::new(JoinSet::from_iter([drive_shared(transport)]));
+        Ok(std::iter::repeat_with(move || Self {
+            sender: sender.clone(),
+            driver: Driver::Shared { _task: Arc::clone(&task) },
+            body: Vec::new(),
+        }))
+    }
+
+    /// Whether this is one of several handles.
+    pub(crate) fn is_shared(&self) -> bool {
+        matches!(self.driver, Driver::Shared { .. })
     }
 
     /// Sends a framed message and waits for the whole answer.
     ///
-    /// The connection can't be used after an error, or after this future was dropped.
+    /// Unless it is shared, the connection can't be used after an error, or after this future was dropped.
     pub(crate) async fn call(&mut self, head: &Head, framed: &[u8]) -> io::Result<Answer<'_>> {
         let message = Bytes::copy_from_slice(framed);
-        // Cancelling a branch is safe: the connection is discarded if the call does not finish.
-        let status = tokio::select! {
-            biased;
-            status = unary(&mut self.sender, head, message, &mut self.body) => status?,
-            ended = &mut self.driver => {
-                ended.map_err(io_error)?;
-                return Err(Error::new(ErrorKind::UnexpectedEof, "closed before the answer"));
-            }
+        let call = unary(&mut self.sender, head, message, &mut self.body);
+        let status = match &mut self.driver {
+            Driver::Caller(transport) => drive_until(transport, call).await?,
+            Driver::Shared { .. } => call.await?,
         };
         let message = self.body.get(FRAME_BYTES..).unwrap_or_default();
         Ok(Answer { status, message })
     }
+}
+
+async fn handshake(server: SocketAddr) -> io::Result<(SendRequest<Bytes>, Transport)> {
+    let stream = TcpStream::connect(server).await?;
+    stream.set_nodelay(true)?;
+    h2::client::handshake(stream).await.map_err(io_error)
+}
+
+/// Polls the transport until the call has its status.
+async fn drive_until(
+    transport: &mut Transport,
+    call: impl Future<Output = io::Result<u16>>,
+) -> io::Result<u16> {
+    // Cancelling a branch is safe: the connection is discarded if the call does not finish.
+    tokio::select! {
+        biased;
+        status = call => status,
+        ended = transport => {
+            ended.map_err(io_error)?;
+            Err(Error::new(ErrorKind::UnexpectedEof, "closed before the answer"))
+        }
+    }
+}
+
+/// Polls the transport of several callers. Like Go's client, it first lets the ready callers add
+/// their requests. Tokio would otherwise run it after each of them, with a system call for each.
+fn drive_shared(mut transport: Transport) -> impl Future<Output = Result<(), h2::Error>> {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if std::mem::take(&mut has_yielded) {
+            return Pin::new(&mut transport).poll(context);
+        }
+        has_yielded = true;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
 }
 
 /// The request headers for all calls of one method, built once.
@@ -203,6 +266,21 @@ mod tests {
         };
         let ((), seen) = tokio::join!(server, client);
         assert_eq!(seen, [(0, b"one".to_vec()), (14, Vec::new()), (0, b"three".to_vec())]);
+    }
+
+    #[tokio::test]
+    async fn several_callers_share_one_connection() {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let call = |mut handle: Connection| async move {
+            handle.call(&Head::new(address, "/p.S/M"), &framed(b"")).await.unwrap().status
+        };
+        let calls: JoinSet<_> =
+            Connection::open_shared(address).await.unwrap().take(3).map(call).collect();
+        let server = serve(listener, [(b"one", "0"), (b"", "14"), (b"three", "0")]);
+        let ((), mut statuses) = tokio::join!(server, calls.join_all());
+        statuses.sort_unstable();
+        assert_eq!(statuses, [0, 0, 14]);
     }
 
     #[tokio::test]

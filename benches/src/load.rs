@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -16,10 +17,12 @@ use crate::cluster::{Cluster, Kind};
 use crate::dns::Answer;
 use crate::figures::{float, per};
 use crate::generator::Generator;
+use crate::grpc;
 use crate::histogram::Histogram;
 use crate::machine::{self, Disk, Usage};
 use crate::open_loop::{Schedule, Timer, open_loop};
-use crate::rows::Row;
+use crate::processors::Processors;
+use crate::rows::{Row, SHARED_CONNECTIONS};
 use crate::steps::Size;
 use crate::worker::{Worker, servers_of};
 
@@ -67,10 +70,10 @@ pub(crate) struct Sample {
     /// The disk's activity for one successful response, by all processes. `None` if the kernel
     /// doesn't count it.
     pub(crate) disk: Option<Disk>,
-    /// Processors that the load generator itself kept busy.
-    pub(crate) client_cores: f64,
-    /// Processors that unrelated programs kept busy, or that the hypervisor took away.
-    pub(crate) other_cores: f64,
+    /// The processors that were busy.
+    pub(crate) busy: Processors,
+    /// Whether the load generator has limited the rate.
+    pub(crate) is_client_limited: bool,
     /// Bytes of an answer's body (HTTP) or message (gRPC, DNS), on average.
     pub(crate) bytes: f64,
     /// Records in a DNS answer, on average; zero for others.
@@ -106,7 +109,7 @@ impl Sample {
 
 /// The resources used so far, or between two moments.
 #[derive(Clone, Copy, Debug)]
-struct Cost {
+pub(crate) struct Cost {
     servers: Usage,
     client: Usage,
     /// Processor seconds of all programs.
@@ -190,15 +193,30 @@ async fn connect(
     kind: Kind,
     size: Size,
 ) -> anyhow::Result<Vec<Worker>> {
+    if row.is_shared {
+        return connect_shared(row, apis, size).await;
+    }
     let mut connecting = JoinSet::new();
-    for number in 0..row.connections {
+    for number in 0..row.clients {
         let generator = Generator::new(row.workload, size, number);
-        let worker = Worker::new(kind, generator, servers_of(apis, number, row.connections));
+        let worker = Worker::new(kind, generator, servers_of(apis, number, row.clients));
         connecting.spawn(worker.connect());
     }
-    let mut workers = Vec::with_capacity(row.connections);
+    let mut workers = Vec::with_capacity(row.clients);
     while let Some(worker) = connecting.join_next().await {
         workers.push(worker.context("a worker of the load generator failed")?);
+    }
+    Ok(workers)
+}
+
+/// Spreads the shared connections evenly over the servers, and the workers over the connections.
+async fn connect_shared(row: Row, apis: &[SocketAddr], size: Size) -> anyhow::Result<Vec<Worker>> {
+    let mut workers = Vec::with_capacity(row.clients);
+    for (first, api) in apis.iter().cycle().take(SHARED_CONNECTIONS).enumerate() {
+        let handles = grpc::Connection::open_shared(*api).await.context(*api)?;
+        for (number, handle) in (first..row.clients).step_by(SHARED_CONNECTIONS).zip(handles) {
+            workers.push(Worker::sharing(Generator::new(row.workload, size, number), *api, handle));
+        }
     }
     Ok(workers)
 }
@@ -229,13 +247,26 @@ async fn closed_loop(mut worker: Worker, window: Window) -> Counters {
 }
 
 impl Cost {
-    fn read(cluster: &Cluster) -> anyhow::Result<Self> {
-        let client = machine::usage(std::process::id())?;
+    /// The resources used so far.
+    pub(crate) fn read(cluster: &Cluster) -> anyhow::Result<Self> {
+        let mut client = machine::usage(std::process::id())?;
+        // This is the main thread. It sends no load, but reads a file for each thread of the servers.
+        client.cpu -= machine::thread_seconds();
         let (servers, disk) = (cluster.usage()?, cluster.disk());
         Ok(Self { servers, client, all_processes: machine::busy_seconds()?, disk })
     }
 
-    fn since(self, before: Self) -> Self {
+    /// The processors that were busy if these resources were used within `seconds`.
+    pub(crate) fn busy(self, seconds: f64) -> Processors {
+        Processors {
+            client: self.client.cpu / seconds,
+            servers: self.servers.cpu / seconds,
+            others: (self.all_processes - self.servers.cpu - self.client.cpu).max(0.0) / seconds,
+        }
+    }
+
+    /// The difference to an earlier reading.
+    pub(crate) fn since(self, before: Self) -> Self {
         Self {
             servers: self.servers.since(before.servers),
             client: self.client.since(before.client),
@@ -303,7 +334,8 @@ impl Counters {
         let good = self.latencies.total();
         let seconds = measured.as_secs_f64();
         let answered = float(self.answered);
-        let ours = cost.servers.cpu + cost.client.cpu;
+        let busy = cost.busy(seconds);
+        let threads = Handle::current().metrics().num_workers();
         let millis = |per_mille| self.latencies.quantile(per_mille).as_secs_f64() * 1e3;
         Sample {
             rate: answered / seconds,
@@ -313,8 +345,8 @@ impl Counters {
             servers: cost.servers.per_request(answered),
             client: cost.client.per_request(answered),
             disk: cost.disk.map(|disk| disk.per_request(answered)),
-            client_cores: cost.client.cpu / seconds,
-            other_cores: (cost.all_processes - ours).max(0.0) / seconds,
+            busy,
+            is_client_limited: busy.client_limits(threads, machine::processors()),
             bytes: per(float(self.bytes), float(good)),
             records: per(float(self.records), float(good)),
             good,

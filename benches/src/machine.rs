@@ -1,12 +1,14 @@
 //! Reads the resource usage of processes, and a description of this machine, from `/proc`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use procfs::process::{MountInfo, Process};
 use procfs::{
     CpuInfo, Current as _, CurrentSI as _, KernelStats, LoadAverage, Meminfo, ProcResult,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::figures::{float, per};
 
@@ -29,7 +31,7 @@ pub(crate) struct Memory {
 /// The resources that a process has used so far, or between two moments.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Usage {
-    /// User and system time of all threads, in seconds.
+    /// User and system time of all threads and of the children that have ended, in seconds.
     pub(crate) cpu: f64,
     /// `write` system calls to files or sockets. The kernel doesn't count `send` and its variants.
     pub(crate) writes: f64,
@@ -62,7 +64,7 @@ impl Usage {
     /// The difference to an earlier reading.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
-            cpu: self.cpu - before.cpu,
+            cpu: (self.cpu - before.cpu).max(0.0),
             writes: self.writes - before.writes,
             switches: (self.switches - before.switches).max(0.0),
         }
@@ -95,7 +97,14 @@ pub(crate) fn usage(pid: u32) -> anyhow::Result<Usage> {
     let threads = process.tasks()?.flatten().filter_map(|thread| thread.status().ok());
     let switches = float(threads.filter_map(|status| status.voluntary_ctxt_switches).sum());
     let stat = process.stat()?;
-    Ok(Usage { cpu: seconds(stat.utime + stat.stime), writes, switches })
+    let children = (stat.cutime + stat.cstime).cast_unsigned();
+    Ok(Usage { cpu: seconds(stat.utime + stat.stime + children), writes, switches })
+}
+
+/// The processor seconds that the calling thread has used so far.
+pub(crate) fn thread_seconds() -> f64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::try_from(time).unwrap_or_default().as_secs_f64()
 }
 
 /// The activity of the disk that has `path`, by all processes. `None` if the kernel doesn't count it.
@@ -143,9 +152,14 @@ pub(crate) fn file_cache(folder: &Path) -> anyhow::Result<f64> {
     Ok(bytes / 1024.0 / KIB_PER_MIB)
 }
 
+/// The number of processors that this program and its children may use.
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
 /// Describes this machine in one line: processors, memory, kernel and current load.
 pub(crate) fn describe() -> String {
-    let cpus = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
+    let cpus = processors();
     let info = CpuInfo::current().ok();
     let model = info.as_ref().and_then(|info| info.model_name(0)).unwrap_or("unknown model");
     let gib = Meminfo::current().map_or(0, |memory| memory.mem_total / BYTES_PER_GIB);

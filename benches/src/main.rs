@@ -13,7 +13,7 @@
 //! In the open-loop rows, requests follow a schedule, at a share of that capacity.
 //!
 //! Compare rates only within one table, never between machines. Other programs disturb the
-//! processor time for 1,000 requests least. To see how much of a ratio is noise, measure a program
+//! processor time for a request least. To see how much of a ratio is noise, measure a program
 //! against itself: give `--ours` and `--before` the same path.
 //!
 //! If several sizes are given, the data grows within a turn, and the rows run at each size. At the
@@ -43,10 +43,12 @@ mod one_shot;
 mod open_loop;
 mod options;
 mod plot;
+mod processors;
 mod report;
 mod rows;
 mod run;
 mod steps;
+mod sync_limit;
 mod unbound;
 mod worker;
 mod zookeeper;
@@ -56,14 +58,13 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::Parser as _;
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use tokio::signal::unix::{SignalKind, signal};
 
 use options::Options;
 
 fn main() -> ExitCode {
-    let options = Options::parse();
-    match start(&options) {
+    match start(&Options::command().get_matches()) {
         Ok(table) => {
             // If the pipe is closed, there is no place to report the error.
             drop(writeln!(std::io::stdout().lock(), "{table}"));
@@ -77,14 +78,16 @@ fn main() -> ExitCode {
 }
 
 /// Runs all measurements on a new runtime and returns the table.
-fn start(options: &Options) -> anyhow::Result<String> {
+fn start(matches: &ArgMatches) -> anyhow::Result<String> {
+    let options = Options::from_arg_matches(matches)?;
     options.check()?;
+    options.check_used(matches)?;
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(options.client_threads)
         .enable_all()
         .build()
         .context("cannot start the load generator's threads")?
-        .block_on(until_stopped(options))
+        .block_on(until_stopped(&options))
 }
 
 /// Runs all measurements, or fails at SIGINT or SIGTERM. In both cases the servers are killed.

@@ -4,12 +4,13 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Parser, ValueEnum};
 
 use crate::access::{Access, TOKENS_MAX};
 use crate::cluster::{Kind, System};
 use crate::one_shot::{BURST_MAX, WAITERS_MAX};
-use crate::rows::{Pace, ROWS, Row, SERVICE_INSTANCES};
+use crate::rows::{ETCD_ROWS, PUT_TOOL, Pace, ROWS, Row, SERVICE_INSTANCES, ZOOKEEPER_ROWS};
 
 /// Most runs of each system.
 const RUNS_MAX: u32 = 99;
@@ -79,7 +80,9 @@ pub(crate) struct Options {
     pub(crate) target: Target,
     /// Measure only these rows (separated by commas, or repeated): put-1, put-64, put-256, get,
     /// get-256, get-consistent, get-consistent-256, get-stale, dns-srv, put-64-4k, put-256-4k,
-    /// put-open, get-open.
+    /// put-open, get-open. With --etcd-api: memory, watchers, get, lists, put-64, put-shared (64
+    /// clients on 9 connections), put-tool (the same from etcd's `benchmark`), put-1. With
+    /// --zookeeper-api: memory, put-64, get, put-1, mixed (three protocols together), sessions.
     #[arg(long = "row", value_delimiter = ',')]
     rows: Vec<String>,
     /// Load of the open-loop rows, as shares of each system's peak rate (separated by commas). The
@@ -104,8 +107,12 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 0)]
     pub(crate) tokens: u32,
     /// Compare ours with etcd through etcd's protocol: puts, ranges, watchers, large lists and memory.
-    #[arg(long, conflicts_with_all = ["rows", "instances", "open", "open_connections", "plot", "burst", "waiters"])]
+    #[arg(long, conflicts_with_all = ["instances", "open", "open_connections", "plot", "burst", "waiters"])]
     pub(crate) etcd_api: bool,
+    /// etcd's program `benchmark`, which `tests/peers/etcd-benchmark` builds
+    /// [default: ~/.cache/portolan-peers/usr/bin/etcd-benchmark].
+    #[arg(long, value_name = "PROGRAM", requires = "etcd_api")]
+    etcd_benchmark: Option<PathBuf>,
     /// Watchers of one key, with --etcd-api.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..), requires = "etcd_api")]
     pub(crate) watchers: u32,
@@ -117,7 +124,7 @@ pub(crate) struct Options {
     pub(crate) listed: u32,
     /// Compare ours with ZooKeeper through its protocol: memory with --keys nodes, writes, reads and
     /// sessions that lose their server. Ours also gets the load of three protocols together.
-    #[arg(long, conflicts_with_all = ["etcd_api", "watchers", "watch_connections", "listed", "target", "rows", "instances", "open", "open_connections", "plot", "burst", "waiters"])]
+    #[arg(long, conflicts_with_all = ["etcd_api", "watchers", "watch_connections", "listed", "target", "instances", "open", "open_connections", "plot", "burst", "waiters"])]
     pub(crate) zookeeper_api: bool,
     /// The archive of ZooKeeper, whose manifest names its libraries. `java` runs it.
     #[arg(
@@ -187,6 +194,10 @@ impl SystemName {
         matches!(self, Self::Ours | Self::Before | Self::ZooKeeper)
     }
 
+    fn is_consul(self) -> bool {
+        matches!(self, Self::Consul | Self::ConsulAcl | Self::ConsulTls)
+    }
+
     fn is_portolan(self) -> bool {
         matches!(self, Self::Ours | Self::Secure | Self::Acl | Self::Tls | Self::Before)
     }
@@ -244,10 +255,46 @@ impl Options {
             anyhow::ensure!(fits, "--{flag} {value}: {least} to {SECONDS_MAX} seconds");
         }
         for name in &self.rows {
-            let known = ROWS.iter().any(|row| row.name == name);
-            anyhow::ensure!(known, "--row {name}: there is no such row, see --help");
+            let known = self.has_row(name);
+            anyhow::ensure!(known, "--row {name}: there is no such row in this mode, see --help");
         }
         self.check_open()
+    }
+
+    /// Refuses an option of the command line that belongs to rows or systems that are not selected.
+    pub(crate) fn check_used(&self, matches: &ArgMatches) -> anyhow::Result<()> {
+        let any = |test: fn(SystemName) -> bool| self.selected_systems().any(test);
+        let has_zookeeper = any(|name| name == SystemName::ZooKeeper);
+        let is_timed = |name: &String| !["memory", "watchers", "sessions"].contains(&name.as_str());
+        let has_rate = self.rows.is_empty() || self.rows.iter().any(is_timed);
+        let has_open = self.rows().iter().any(|row| row.pace == Pace::Open);
+        for (option, is_used) in [
+            ("before", any(|name| name == SystemName::Before)),
+            ("consul", any(SystemName::is_consul)),
+            ("etcd", any(|name| name == SystemName::Etcd)),
+            ("unbound", any(|name| name == SystemName::Unbound)),
+            ("zookeeper", has_zookeeper),
+            ("jvm_warmup", has_zookeeper && (has_rate || self.selects("sessions"))),
+            ("etcd_benchmark", self.selects(PUT_TOOL.name)),
+            ("watchers", self.selects("watchers")),
+            ("watch_connections", self.selects("watchers")),
+            ("listed", self.selects("lists")),
+            ("sessions", self.selects("sessions")),
+            ("keys", !self.zookeeper_api || self.selects("memory")),
+            ("runs", !self.zookeeper_api || has_rate),
+            ("seconds", has_rate),
+            ("warmup", has_rate),
+            ("target", has_rate),
+            ("open", has_open),
+            ("open_connections", has_open),
+        ] {
+            let is_given = matches.value_source(option) == Some(ValueSource::CommandLine);
+            let flag = option.replace('_', "-");
+            anyhow::ensure!(is_used || !is_given, "--{flag}: no selected row or system uses it");
+        }
+        let fits = any(SystemName::is_portolan) || !self.rows.iter().any(|name| name == "mixed");
+        anyhow::ensure!(fits, "--row mixed: needs ours or before");
+        Ok(())
     }
 
     /// Checks the options of the open-loop rows.
@@ -277,12 +324,44 @@ impl Options {
         Ok(())
     }
 
-    /// The selected rows, in the order of the table.
+    fn has_row(&self, name: &str) -> bool {
+        if self.etcd_api {
+            ETCD_ROWS.contains(&name)
+        } else if self.zookeeper_api {
+            ZOOKEEPER_ROWS.contains(&name)
+        } else {
+            ROWS.iter().any(|row| row.name == name)
+        }
+    }
+
+    /// Whether the row with this name is measured.
+    pub(crate) fn selects(&self, name: &str) -> bool {
+        self.has_row(name) && (self.rows.is_empty() || self.rows.iter().any(|row| row == name))
+    }
+
+    /// etcd's `benchmark`, if its row is measured. A missing program is an error if it or its row
+    /// was named, and otherwise a warning.
+    pub(crate) fn etcd_benchmark(&self) -> anyhow::Result<Option<PathBuf>> {
+        if !self.selects(PUT_TOOL.name) {
+            return Ok(None);
+        }
+        let program = peer(self.etcd_benchmark.as_ref(), "bin/etcd-benchmark");
+        if program.is_file() {
+            return absolute(&program).map(Some);
+        }
+        let problem =
+            format!("{} is missing; tests/peers/etcd-benchmark builds it", program.display());
+        anyhow::ensure!(self.rows.is_empty() && self.etcd_benchmark.is_none(), problem);
+        crate::log(&format!("*** put-tool IS NOT MEASURED: {problem} ***"));
+        Ok(None)
+    }
+
+    /// The selected rows of the default mode, in the order of the table.
     pub(crate) fn rows(&self) -> Vec<Row> {
-        let wanted = |row: &&Row| self.rows.is_empty() || self.rows.iter().any(|n| n == row.name);
+        let wanted = |row: &&Row| self.selects(row.name);
         let chosen = ROWS.iter().filter(wanted).map(|row| match row.pace {
             Pace::Closed => *row,
-            Pace::Open => Row { connections: self.open_connections, ..*row },
+            Pace::Open => Row { clients: self.open_connections, ..*row },
         });
         chosen.collect()
     }
@@ -308,20 +387,10 @@ impl Options {
     /// warning.
     pub(crate) fn systems(&self) -> anyhow::Result<Vec<System>> {
         let mut systems = Vec::new();
-        for &only in SystemName::value_variants() {
-            let is_usual = if self.etcd_api {
-                only.has_etcd_api()
-            } else if self.zookeeper_api {
-                only.has_zookeeper_api()
-            } else {
-                only.access() == Access::Open && only != SystemName::ZooKeeper
-            };
-            let is_default = self.only.is_empty() && is_usual;
-            if !is_default && !self.only.contains(&only) {
-                continue;
-            }
+        for only in self.selected_systems() {
             let Some(system) = self.system(only) else { continue };
-            if !self.rows().iter().any(|row| system.kind.supports(row.workload)) {
+            let has_row = self.rows().iter().any(|row| system.kind.supports(row.workload));
+            if !(has_row || self.etcd_api || self.zookeeper_api) {
                 continue; // It supports none of the selected rows.
             }
             let path = system.program.display();
@@ -336,6 +405,20 @@ impl Options {
         }
         anyhow::ensure!(!systems.is_empty(), "none of the selected programs exists");
         Ok(systems)
+    }
+
+    fn selected_systems(&self) -> impl Iterator<Item = SystemName> {
+        SystemName::value_variants().iter().copied().filter(|name| {
+            if !self.only.is_empty() {
+                self.only.contains(name)
+            } else if self.etcd_api {
+                name.has_etcd_api()
+            } else if self.zookeeper_api {
+                name.has_zookeeper_api()
+            } else {
+                name.access() == Access::Open && *name != SystemName::ZooKeeper
+            }
+        })
     }
 
     /// Describes one system. Returns `None` for `before` without its option.
@@ -427,7 +510,10 @@ mod tests {
         assert_eq!(refused(&["--tokens", "5"]), "--tokens: name a system with ACLs in --only");
         assert_eq!(refused(&["--burst", "100001"]), "--burst 100001: 0 to 100000");
         assert_eq!(refused(&["--waiters", "10001"]), "--waiters 10001: 0 to 10000");
-        assert_eq!(refused(&["--row", "nil"]), "--row nil: there is no such row, see --help");
+        assert_eq!(
+            refused(&["--row", "nil"]),
+            "--row nil: there is no such row in this mode, see --help"
+        );
     }
 
     #[test]
@@ -455,7 +541,7 @@ mod tests {
     #[test]
     fn open_rows_have_the_connections_that_were_asked_for() {
         let rows = parse(&["--row", "put-64,put-open", "--open-connections", "9"]).rows();
-        assert_eq!(rows.iter().map(|row| row.connections).collect::<Vec<_>>(), [64, 9]);
+        assert_eq!(rows.iter().map(|row| row.clients).collect::<Vec<_>>(), [64, 9]);
     }
 
     #[test]
@@ -474,8 +560,8 @@ mod tests {
     fn help_names_every_row() {
         let help = <Options as clap::CommandFactory>::command().render_help().to_string();
         let words: Vec<_> = help.split([' ', ',', '.', '\n', ':']).collect();
-        for row in ROWS {
-            assert!(words.contains(&row.name), "{} is not in the help", row.name);
+        for name in ROWS.iter().map(|row| &row.name).chain(ETCD_ROWS).chain(ZOOKEEPER_ROWS) {
+            assert!(words.contains(name), "{name} is not in the help");
         }
     }
 }

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use crate::figures::{Spread, float, per, short, spread, whole};
 use crate::load::Sample;
 use crate::machine::{Disk, Memory};
+use crate::processors;
 use crate::rows::SERVICE_INSTANCES;
 use crate::run::Turn;
 use crate::steps::{Size, Step};
+use crate::sync_limit::{self, SyncLimits};
 
-/// If the load generator's threads are busier than this, the report names it as the bottleneck.
-const CLIENT_BUSY_MAX: f64 = 0.9;
 /// If other programs keep more processors busy than this, the report warns of a disturbed row.
 const OTHERS_BUSY_MAX: f64 = 0.1;
 /// Bytes in a MiB.
@@ -27,6 +27,8 @@ pub(crate) struct Conditions {
     pub(crate) versions: Vec<String>,
     /// File system under the data.
     pub(crate) disk: String,
+    /// What that disk allows for the rows that write.
+    pub(crate) limits: SyncLimits,
     /// The sizes that the data had, one after another.
     pub(crate) sizes: Vec<Size>,
     /// Runs of each system.
@@ -58,13 +60,15 @@ pub(crate) fn table(conditions: &Conditions, steps: &[Step], results: &[SystemTu
         heading(conditions, results),
         speed(steps, results),
         latency(steps, results),
-        cost(steps, results),
+        cost("servers' CPU µs for a request", |sample| sample.servers.cpu * 1e6, steps, results),
+        cost("client's CPU µs for a request", |sample| sample.client.cpu * 1e6, steps, results),
+        disk_share(&conditions.limits, steps, results),
         activity(steps, results),
         fairness(steps, results),
         growth(steps, results),
         memory(conditions, results),
         one_shot(conditions, results),
-        notes(conditions, steps, results),
+        notes(steps, results),
     ];
     let filled: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
     filled.join("\n")
@@ -130,9 +134,12 @@ fn speed(steps: &[Step], results: &[SystemTurns]) -> String {
         for ratio in cells.iter_mut().skip(results.len()).filter(|cell| *cell != UNSUPPORTED) {
             *ratio = format!("**{ratio}**");
         }
+        for (cell, (_, turns)) in cells.iter_mut().zip(results) {
+            *cell += processors::mark(valid(turns, at).map(|sample| sample.is_client_limited));
+        }
         line(&mut out, &step.title(), &cells);
     }
-    out
+    format!("{out}\n{}\n", processors::LEGEND)
 }
 
 fn latency(steps: &[Step], results: &[SystemTurns]) -> String {
@@ -153,12 +160,31 @@ fn latency(steps: &[Step], results: &[SystemTurns]) -> String {
     out
 }
 
-fn cost(steps: &[Step], results: &[SystemTurns]) -> String {
-    let mut out = head("servers' CPU s for 1,000", &with_ratios(results));
+fn cost(title: &str, pick: Pick, steps: &[Step], results: &[SystemTurns]) -> String {
+    let mut out = head(title, &with_ratios(results));
     for (at, step) in steps.iter().enumerate() {
-        line(&mut out, &step.title(), &cells(results, at, |sample| sample.servers.cpu * 1e3));
+        line(&mut out, &step.title(), &cells(results, at, pick));
     }
     out
+}
+
+/// The disk's limit for each row that has one, and each system's share of it.
+fn disk_share(limits: &SyncLimits, steps: &[Step], results: &[SystemTurns]) -> String {
+    let mut out = String::new();
+    for (at, step) in steps.iter().enumerate() {
+        let Some(limit) = limits.of(step.row) else { continue };
+        let mut cells = vec![format_spread(limit)];
+        for (_, turns) in results {
+            let shares = valid(turns, at).map(|sample| 100.0 * per(sample.rate, limit.median));
+            cells.push(if_supported(turns, at, || format_median(spread(shares))));
+        }
+        line(&mut out, &step.title(), &cells);
+    }
+    if out.is_empty() {
+        return out;
+    }
+    let columns = [vec!["the limit, writes a second".to_owned()], names(results)].concat();
+    format!("{}{out}\n{}\n", head("% of the disk's limit", &columns), sync_limit::LEGEND)
 }
 
 /// System calls, context switches and disk activity for each request. These have little noise, so
@@ -172,8 +198,7 @@ fn activity(steps: &[Step], results: &[SystemTurns]) -> String {
             let of = |pick| format_median(row_spread(turns, at, pick));
             let (writes, switches) = (of(|one| one.servers.writes), of(|one| one.servers.switches));
             let client = of(|one| one.client.switches);
-            let samples = turns.iter().filter_map(|turn| turn.samples[at].as_ref());
-            let disks = samples.filter(|one| one.is_valid()).filter_map(|one| one.disk);
+            let disks = valid(turns, at).filter_map(|one| one.disk);
             let disk = |pick: fn(Disk) -> f64| {
                 let spread = spread(disks.clone().map(pick));
                 spread.map_or_else(|| UNSUPPORTED.to_owned(), |spread| short(spread.median))
@@ -195,7 +220,7 @@ fn fairness(steps: &[Step], results: &[SystemTurns]) -> String {
     for (at, step) in steps.iter().enumerate() {
         let cells = results.iter().map(|(_, turns)| {
             let of = |pick| format_median(row_spread(turns, at, pick));
-            let (client, other) = (of(|one| one.client_cores), of(|one| one.other_cores));
+            let (client, other) = (of(|one| one.busy.client), of(|one| one.busy.others));
             if_supported(turns, at, || format!("{client} / {other}, {}", of(|one| one.bytes)))
         });
         line(&mut out, &step.title(), &cells.collect::<Vec<_>>());
@@ -214,7 +239,7 @@ fn growth(steps: &[Step], results: &[SystemTurns]) -> String {
             continue;
         }
         if out.is_empty() {
-            let what = "growth: servers' CPU s for 1,000 at each size, last over first";
+            let what = "growth: servers' CPU µs for a request at each size, last over first";
             out = head(what, &names(results));
         }
         let same = steps.iter().enumerate().filter(|(_, other)| other.without_size() == title);
@@ -232,7 +257,7 @@ fn growth(steps: &[Step], results: &[SystemTurns]) -> String {
 
 fn grown(turns: &[Turn], places: &[usize]) -> String {
     let spreads: Vec<_> =
-        places.iter().map(|at| row_spread(turns, *at, |one| one.servers.cpu * 1e3)).collect();
+        places.iter().map(|at| row_spread(turns, *at, |one| one.servers.cpu * 1e6)).collect();
     let all = spreads.iter().copied().map(format_median).collect::<Vec<_>>().join(" / ");
     match (spreads.first(), spreads.last()) {
         (Some(Some(first)), Some(Some(last))) => {
@@ -306,7 +331,7 @@ fn most(servers: &[Memory], pick: fn(&Memory) -> f64) -> Option<f64> {
 }
 
 /// Warnings about anything that makes the figures less reliable.
-fn notes(conditions: &Conditions, steps: &[Step], results: &[SystemTurns]) -> String {
+fn notes(steps: &[Step], results: &[SystemTurns]) -> String {
     let mut out = String::new();
     for (name, turns) in results {
         for (run, turn) in turns.iter().enumerate() {
@@ -317,13 +342,13 @@ fn notes(conditions: &Conditions, steps: &[Step], results: &[SystemTurns]) -> St
             for (step, sample) in steps.iter().zip(&turn.samples) {
                 let place = format!("{name}, run {run}, {}", step.title());
                 if let Some(sample) = sample {
-                    note_sample(&mut out, &place, sample, conditions.client_threads);
+                    note_sample(&mut out, &place, sample);
                 }
             }
         }
     }
     let all = results.iter().flat_map(|(_, turns)| turns).flat_map(|turn| &turn.samples).flatten();
-    let disturbed = all.filter(|sample| sample.other_cores > OTHERS_BUSY_MAX).count();
+    let disturbed = all.filter(|sample| sample.busy.others > OTHERS_BUSY_MAX).count();
     if disturbed > 0 {
         let what = "other programs kept more than";
         note(
@@ -341,15 +366,11 @@ fn notes(conditions: &Conditions, steps: &[Step], results: &[SystemTurns]) -> St
     }
 }
 
-fn note_sample(out: &mut String, place: &str, sample: &Sample, client_threads: usize) {
+fn note_sample(out: &mut String, place: &str, sample: &Sample) {
     note_errors(out, place, sample);
     if sample.late > 0 {
         let late = short(100.0 * per(float(sample.late), float(sample.good)));
         note(out, &format!("{place}: {late} % of the requests found every connection busy"));
-    }
-    let share = per(sample.client_cores, float(client_threads as u64));
-    if share > CLIENT_BUSY_MAX {
-        note(out, &format!("{place}: the client was the bottleneck"));
     }
     if sample.records > 0.0 && sample.records < f64::from(SERVICE_INSTANCES) {
         let records = short(sample.records);
@@ -443,8 +464,12 @@ fn turn_cells(results: &[SystemTurns], pick: impl Fn(&Turn) -> Option<f64>) -> V
 
 /// The spread of one figure over the valid samples of a row.
 fn row_spread(turns: &[Turn], at: usize, pick: Pick) -> Option<Spread> {
-    let samples = turns.iter().filter_map(|turn| turn.samples[at].as_ref());
-    spread(samples.filter(|one| one.is_valid()).map(pick))
+    spread(valid(turns, at).map(pick))
+}
+
+/// The valid samples of a row.
+fn valid(turns: &[Turn], at: usize) -> impl Iterator<Item = &Sample> + Clone {
+    turns.iter().filter_map(move |turn| turn.samples[at].as_ref()).filter(|one| one.is_valid())
 }
 
 /// The ratio of the medians. Its range comes from the ratios within each run.
@@ -487,9 +512,9 @@ mod tests {
             p50: 1e3 / rate,
             p99: 4e3 / rate,
             servers: Usage { cpu: 0.1 / rate, writes: 3.0, switches: 0.5 },
-            client: Usage { switches: 0.25, ..Usage::default() },
+            client: Usage { cpu: 7e-6, switches: 0.25, ..Usage::default() },
             disk: Some(Disk { written: 512.0, flushes: 0.125 }),
-            client_cores: 0.25,
+            busy: processors::Processors { client: 0.25, servers: 0.1, others: 0.0 },
             bytes: 4.0,
             good: 10_000,
             errors: kinds.into_iter().collect(),
@@ -519,6 +544,7 @@ mod tests {
             machine: "2 processors".to_owned(),
             versions: vec!["ours: 1".to_owned(), "Consul: 2".to_owned()],
             disk: "ext4".to_owned(),
+            limits: SyncLimits(vec![("put-1", 4_000.0)]),
             sizes: sizes(&[100_000], &[10]),
             runs: 3,
             seconds: 5.0,
@@ -547,7 +573,9 @@ mod tests {
              0.075 / 0.075 (0.050–0.200) |",
             "| PUT 128 B, 1 connection | 0.250 / 0.00, 4.00 | 0.250 / 0.00, 4.00 |",
             "| PUT 128 B, 1 connection | 3.00 / 0.500; 512 / 0.125; 0.250 | 3.00 /",
-            "| PUT 128 B, 1 connection | 0.050 (0.033–0.100) | 0.667 (0.250–1.00) |",
+            "| PUT 128 B, 1 connection | 50.0 (33.3–100) | 667 (250–1,000) |",
+            "| PUT 128 B, 1 connection | 7.00 | 7.00 | 1.00 |",
+            "| PUT 128 B, 1 connection | 4,000 | 50.0 | 3.75 |",
         ] {
             assert!(text.contains(line), "{text}");
         }
@@ -628,7 +656,7 @@ mod tests {
         for line in [
             "1,000, then 1,000,000 keys of 128 B and 10 instances",
             "| PUT 128 B, 1 connection; 1,000,000 keys | 500 |",
-            "| PUT 128 B, 1 connection: 1,000 keys / 1,000,000 keys | 0.100 / 0.200, × 2.00 |",
+            "| PUT 128 B, 1 connection: 1,000 keys / 1,000,000 keys | 100 / 200, × 2.00 |",
             "| with 1,000,000 keys and 10 instances, all servers | 51.0 |",
             "| bytes a key: the largest with 1,000,000 keys minus the largest idle | 15.7 |",
         ] {
@@ -639,21 +667,19 @@ mod tests {
     #[test]
     fn saturated_client_is_reported() {
         let mut busy = turn(100.0, 0);
-        busy.samples[0].as_mut().unwrap().client_cores = 0.95;
+        busy.samples[0].as_mut().unwrap().is_client_limited = true;
         let text = table(
             &conditions(),
             &steps(&ROWS[..1], &[], &conditions().sizes),
             &[("ours", vec![busy])],
         );
-        assert!(
-            text.contains("- ours, run 1, PUT 128 B, 1 connection: the client was the bottleneck")
-        );
+        assert!(text.contains("| PUT 128 B, 1 connection | 100 † |"), "{text}");
     }
 
     #[test]
     fn load_of_other_programs_is_reported() {
         let mut disturbed = turn(100.0, 0);
-        disturbed.samples[0].as_mut().unwrap().other_cores = 0.5;
+        disturbed.samples[0].as_mut().unwrap().busy.others = 0.5;
         let turns = vec![disturbed, turn(100.0, 0)];
         let text =
             table(&conditions(), &steps(&ROWS[..1], &[], &conditions().sizes), &[("ours", turns)]);

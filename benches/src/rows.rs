@@ -9,9 +9,12 @@ pub(crate) struct Row {
     pub(crate) title: &'static str,
     /// The request that every connection repeats.
     pub(crate) workload: Workload,
-    /// The number of TCP connections or UDP sockets, each with one request at a time. For an
-    /// open-loop row, `--open-connections` sets it.
-    pub(crate) connections: usize,
+    /// The number of clients, each with one request at a time. For an open-loop row,
+    /// `--open-connections` sets it.
+    pub(crate) clients: usize,
+    /// Whether the clients share [`SHARED_CONNECTIONS`], which only gRPC allows. Otherwise each has
+    /// a TCP connection or a UDP socket of its own.
+    pub(crate) is_shared: bool,
     /// Whether it is a closed or an open loop.
     pub(crate) pace: Pace,
 }
@@ -83,7 +86,7 @@ pub(crate) fn service(number: u32) -> String {
     format!("bench-{number:06}")
 }
 
-/// All rows, in the order in which they run.
+/// All rows of the default mode, in the order in which they run.
 pub(crate) const ROWS: &[Row] = &[
     row("put-1", "PUT 128 B, 1 connection", Workload::Put(Value::Small), 1),
     row("put-64", "PUT 128 B, 64 connections", Workload::Put(Value::Small), 64),
@@ -102,15 +105,47 @@ pub(crate) const ROWS: &[Row] = &[
 /// The strictest read.
 const CONSISTENT: Workload = Workload::Get(Consistency::Consistent);
 
-const fn row(
-    name: &'static str,
-    title: &'static str,
-    workload: Workload,
-    connections: usize,
-) -> Row {
-    Row { name, title, workload, connections, pace: Pace::Closed }
+/// The connections of a row whose clients share them.
+pub(crate) const SHARED_CONNECTIONS: usize = 9;
+/// The writes of a single client, in the protocol of etcd or ZooKeeper.
+pub(crate) const PUT_1: Row = row("put-1", "writes, 1 connection", Workload::Put(Value::Small), 1);
+/// The writes of many clients in these protocols.
+pub(crate) const PUT_64: Row = row("put-64", "writes, 64 connections", PUT_1.workload, 64);
+/// The default reads of these protocols. etcd's are linearizable.
+pub(crate) const GET: Row =
+    row("get", "reads, 64 connections", Workload::Get(Consistency::Default), 64);
+/// Puts whose clients and connections are spread as by etcd's `benchmark put`.
+pub(crate) const PUT_SHARED: Row = Row {
+    name: "put-shared",
+    title: "writes, 64 clients on 9 connections",
+    is_shared: true,
+    ..PUT_64
+};
+/// The same from that program itself.
+pub(crate) const PUT_TOOL: Row = Row {
+    name: "put-tool",
+    title: "writes of etcd's `benchmark`, 64 clients on 9 connections",
+    ..PUT_SHARED
+};
+/// What `--row` can name with `--etcd-api`.
+pub(crate) const ETCD_ROWS: &[&str] = &[
+    "memory",
+    "watchers",
+    GET.name,
+    "lists",
+    PUT_64.name,
+    PUT_SHARED.name,
+    PUT_TOOL.name,
+    PUT_1.name,
+];
+/// What `--row` can name with `--zookeeper-api`.
+pub(crate) const ZOOKEEPER_ROWS: &[&str] =
+    &["memory", PUT_64.name, GET.name, PUT_1.name, "mixed", "sessions"];
+
+const fn row(name: &'static str, title: &'static str, workload: Workload, clients: usize) -> Row {
+    Row { name, title, workload, clients, is_shared: false, pace: Pace::Closed }
 }
 
 const fn open(name: &'static str, title: &'static str, workload: Workload) -> Row {
-    Row { name, title, workload, connections: 0, pace: Pace::Open }
+    Row { name, title, workload, clients: 0, is_shared: false, pace: Pace::Open }
 }

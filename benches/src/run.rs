@@ -18,6 +18,7 @@ use crate::plot;
 use crate::report::{self, Conditions};
 use crate::rows::{Pace, VALUE_BYTES};
 use crate::steps::{Size, Step, sizes, steps};
+use crate::sync_limit::SyncLimits;
 
 /// Lowest rate of an open loop. A system without a valid peak rate skips the open-loop rows.
 const RATE_MIN: f64 = 1.0;
@@ -59,10 +60,11 @@ pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
     let systems = options.systems()?;
     let sizes = sizes(&options.keys, &options.instances);
     let steps = steps(&options.rows(), &options.open, &sizes);
-    std::fs::create_dir_all(&options.data).with_context(|| options.data.display().to_string())?;
-    let conditions = conditions(options, &systems, sizes).await?;
+    create_folder(options)?;
+    let mut conditions = conditions(options, &systems, sizes).await?;
     let mut turns: Vec<Vec<Turn>> = systems.iter().map(|_| Vec::new()).collect();
     for run in 1..=options.runs {
+        conditions.limits.measure(&options.data, &options.rows()).await?;
         for (system, turns) in systems.iter().zip(&mut turns) {
             let title = format!("run {run} of {}, {}", options.runs, system.name);
             let turn = one_turn(system, &steps, options, &title).await;
@@ -75,6 +77,15 @@ pub(crate) async fn measure_all(options: &Options) -> anyhow::Result<String> {
         std::fs::write(file, picture).with_context(|| file.display().to_string())?;
     }
     Ok(report::table(&conditions, &steps, &results))
+}
+
+/// Creates the folder of the data, and warns if it is in memory.
+pub(crate) fn create_folder(options: &Options) -> anyhow::Result<()> {
+    std::fs::create_dir_all(&options.data).with_context(|| options.data.display().to_string())?;
+    if matches!(machine::file_system(&options.data)?.as_str(), "tmpfs" | "ramfs") {
+        log("*** the data directory is in memory: syncs cost nothing there; see --data ***");
+    }
+    Ok(())
 }
 
 async fn conditions(
@@ -92,14 +103,11 @@ async fn conditions(
         };
         versions.push(format!("{}: {}{access}", system.name, system.version().await?));
     }
-    let disk = machine::file_system(&options.data)?;
-    if disk == "tmpfs" || disk == "ramfs" {
-        log("*** the data directory is in memory: syncs cost nothing there; see --data ***");
-    }
     Ok(Conditions {
         machine: machine::describe(),
         versions,
-        disk,
+        disk: machine::file_system(&options.data)?,
+        limits: SyncLimits::default(),
         sizes,
         runs: options.runs,
         seconds: options.seconds().as_secs_f64(),

@@ -35,8 +35,8 @@ enum Endpoint {
     Grpc {
         api: SocketAddr,
         prepared: Prepared,
-        head: grpc::Head,
-        open: Option<Box<grpc::Connection>>,
+        head: Box<grpc::Head>,
+        open: Option<grpc::Connection>,
     },
     ZooKeeper {
         api: SocketAddr,
@@ -58,6 +58,18 @@ impl Worker {
         let endpoints =
             apis.into_iter().map(|api| Endpoint::new(kind, &mut generator, api)).collect();
         Self { generator, endpoints, next: 0 }
+    }
+
+    /// A worker that calls `api` over a connection that other workers use too.
+    pub(crate) fn sharing(
+        mut generator: Generator,
+        api: SocketAddr,
+        connection: grpc::Connection,
+    ) -> Self {
+        let prepared = generator.prepare(Kind::Etcd, api);
+        let head = Box::new(grpc::Head::new(api, generator.method()));
+        let endpoint = Endpoint::Grpc { api, prepared, head, open: Some(connection) };
+        Self { generator, endpoints: vec![endpoint], next: 0 }
     }
 
     /// A worker whose requests each take `time`.
@@ -101,7 +113,7 @@ impl Endpoint {
             Kind::Consul | Kind::Unbound => Self::Http { api, prepared, open: None },
             Kind::ZooKeeper => Self::ZooKeeper { api, prepared, open: None },
             Kind::Etcd => {
-                let head = grpc::Head::new(api, generator.method());
+                let head = Box::new(grpc::Head::new(api, generator.method()));
                 Self::Grpc { api, prepared, head, open: None }
             }
         }
@@ -114,7 +126,7 @@ impl Endpoint {
                 *open = Some(http::Connection::open(*api).await?);
             }
             Self::Grpc { api, open: open @ None, .. } => {
-                *open = Some(Box::new(grpc::Connection::open(*api).await?));
+                *open = Some(grpc::Connection::open(*api).await?);
             }
             Self::Dns { api, open: open @ None } => *open = Some(DnsClient::open(*api).await?),
             Self::ZooKeeper { api, open: open @ None, .. } => {
@@ -163,7 +175,8 @@ impl Endpoint {
     fn close(&mut self) {
         match self {
             Self::Http { open, .. } => *open = None,
-            Self::Grpc { open, .. } => *open = None,
+            // Replacing a shared connection would give the row more connections than it names.
+            Self::Grpc { open, .. } => *open = open.take().filter(grpc::Connection::is_shared),
             Self::ZooKeeper { open, .. } => *open = None,
             Self::Dns { open, .. } => *open = None,
             #[cfg(test)]

@@ -4,6 +4,7 @@
 
 mod lists;
 mod stream;
+mod tool;
 mod turn;
 mod watchers;
 

@@ -9,14 +9,15 @@ use tokio::time::{Instant, sleep};
 
 use super::sessions;
 use crate::cluster::{Cluster, Kind, System};
-use crate::comparison::{Figures, record, report};
+use crate::comparison::{Figures, report};
 use crate::figures::{float, per, short, whole};
 use crate::generator::{Random, key, random_bytes};
 use crate::leases::hold_leases;
 use crate::load::{self, Plan, Sample};
 use crate::options::Options;
-use crate::rows::{ROWS, VALUE_BYTES};
+use crate::rows::{GET, PUT_1, PUT_64, Row, VALUE_BYTES};
 use crate::steps::Size;
+use crate::sync_limit::SyncLimits;
 use crate::{consul, etcd, log, run, zookeeper};
 
 /// The data set of the rates. A larger one would slow ZooKeeper down with its snapshots.
@@ -25,8 +26,8 @@ const LOADED: Size = Size { keys: 10_000, instances: 0 };
 const BATCH: usize = 64;
 /// Sessions that load a data set.
 const LOADERS: usize = 9;
-/// The rows that are measured, and what the table calls their requests.
-const REQUESTS: [(&str, &str); 2] = [("put-64", "writes"), ("get", "reads")];
+/// The rows of the warm-up and of the mixed load, and what the table calls their requests.
+const REQUESTS: [(Row, &str); 2] = [(PUT_64, "writes"), (GET, "reads")];
 
 #[derive(Clone, Copy)]
 struct Protocol {
@@ -43,14 +44,24 @@ const CONSUL: Protocol = Protocol { name: "Consul", kind: Kind::Consul, port: co
 /// Measures the systems, and returns the table.
 pub(crate) async fn compare(options: &Options) -> anyhow::Result<String> {
     let systems = options.systems()?;
+    run::create_folder(options)?;
+    let rows: Vec<_> =
+        [PUT_64, GET, PUT_1].into_iter().filter(|row| options.selects(row.name)).collect();
     let mut turns = Vec::new();
     for system in &systems {
-        turns.push(Turn::prepare(system, options).await.context(system.name)?);
+        let turn = Turn::prepare(system, options).await.context(system.name)?;
+        if !system.is_portolan && (!rows.is_empty() || options.selects("sessions")) {
+            turn.warm_up().await.context(system.name)?;
+        }
+        turns.push(turn);
     }
+    sleep(options.settle()).await;
     for run in 1..=options.runs {
+        let mut limits = SyncLimits::default();
+        limits.measure(&options.data, &rows).await?;
         for turn in &mut turns {
             log(&format!("run {run} of {}, {}", options.runs, turn.system.name));
-            turn.measure_rates().await.context(turn.system.name)?;
+            turn.measure_rates(&rows, &limits).await.context(turn.system.name)?;
         }
     }
     let mut results = Vec::new();
@@ -74,44 +85,53 @@ impl<'a> Turn<'a> {
         log(system.name);
         let dir = options.data.join(system.name);
         let cluster = Cluster::start(system, &dir).await?;
-        let mut turn = Self { cluster, system, options, figures: Figures::new() };
-        turn.measure_memory("an idle server").await?;
-        let nodes = options.keys.last().copied().unwrap_or(1);
-        create_nodes(&turn.cluster.apis(), nodes).await?;
-        turn.measure_memory(&format!("a server with {} nodes", whole(nodes))).await?;
-        turn.cluster.stop().await?;
-
-        turn.cluster = Cluster::start(system, &dir).await?;
+        let mut turn = Self { cluster, system, options, figures: Figures::default() };
+        if options.selects("memory") {
+            turn.measure_memory("an idle server").await?;
+            let nodes = options.keys.last().copied().unwrap_or(1);
+            create_nodes(&turn.cluster.apis(), nodes).await?;
+            turn.measure_memory(&format!("a server with {} nodes", whole(nodes))).await?;
+            turn.cluster.stop().await?;
+            turn.cluster = Cluster::start(system, &dir).await?;
+        }
         create_nodes(&turn.cluster.apis(), LOADED.keys).await?;
+        Ok(turn)
+    }
+
+    async fn warm_up(&self) -> anyhow::Result<()> {
         let begin = Instant::now();
-        while !system.is_portolan && begin.elapsed().as_secs() < options.jvm_warmup.into() {
+        while begin.elapsed().as_secs() < self.options.jvm_warmup.into() {
             for (row, what) in REQUESTS {
-                let rate = turn.drive(ZOOKEEPER, row).await?.rate;
+                let rate = self.drive(ZOOKEEPER, row).await?.rate;
                 log(&format!("  warming up, {what} a second: {}", short(rate)));
             }
         }
-        Ok(turn)
+        Ok(())
     }
 
     async fn finish(mut self) -> anyhow::Result<Figures> {
         log(self.system.name);
-        if self.system.is_portolan {
+        if self.system.is_portolan && self.options.selects("mixed") {
             self.measure_mixed().await?;
         }
         self.cluster.check_alive()?;
-        let count = self.options.sessions;
-        let outcome = sessions::kill_leader(&mut self.cluster, count).await?;
-        let title =
-            format!("seconds until the {} sessions of a killed leader have moved", whole(count));
-        self.record(&title, outcome.seconds);
-        self.record("of these sessions, ended", outcome.ended.into());
+        if self.options.selects("sessions") {
+            let count = self.options.sessions;
+            let outcome = sessions::kill_leader(&mut self.cluster, count).await?;
+            let title = format!(
+                "seconds until the {} sessions of a killed leader have moved",
+                whole(count)
+            );
+            self.record(&title, outcome.seconds);
+            self.record("of these sessions, ended", outcome.ended.into());
+        }
         self.cluster.stop().await?;
         run::remove_data(&self.options.data.join(self.system.name))?;
         Ok(self.figures)
     }
 
     fn record(&mut self, title: &str, value: f64) {
-        record(&mut self.figures, title, value);
+        self.figures.record(title, value);
     }
 
     async fn measure_memory(&mut self, what: &str) -> anyhow::Result<()> {
@@ -123,14 +143,10 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
-    async fn measure_rates(&mut self) -> anyhow::Result<()> {
-        for (row, what) in REQUESTS {
+    async fn measure_rates(&mut self, rows: &[Row], limits: &SyncLimits) -> anyhow::Result<()> {
+        for &row in rows {
             let sample = self.drive(ZOOKEEPER, row).await?;
-            self.record(&format!("{what} a second, 64 connections"), sample.rate);
-            self.record(&format!("ms of the {what}, p99"), sample.p99);
-            let micros = sample.servers.cpu * 1e6;
-            self.record(&format!("µs of the servers' processors for one of the {what}"), micros);
-            self.record("processors that other programs used", sample.other_cores);
+            self.figures.record_row(row, &sample, limits);
         }
         Ok(())
     }
@@ -146,7 +162,7 @@ impl<'a> Turn<'a> {
         for (row, what) in REQUESTS {
             let mut alone = Vec::new();
             for protocol in protocols {
-                alone.push(self.drive(protocol, row).await?.rate);
+                alone.push(self.drive(protocol, row).await?);
             }
             // One long measurement, so that a lease has the time to end.
             let plan = Plan { measured: self.options.seconds() * self.options.runs, ..self.plan() };
@@ -155,11 +171,14 @@ impl<'a> Turn<'a> {
             let (first, second, third, renewal) = tokio::try_join!(first, second, third, leases)?;
             let rates = alone.into_iter().zip([first.rate, second.rate, third.rate]);
             for (Protocol { name, .. }, (alone, mixed)) in protocols.into_iter().zip(rates) {
-                self.record(&format!("{what} a second of {name}'s clients alone"), alone);
+                self.figures.record_rate(&format!("{what} of {name}'s clients alone"), &alone);
                 let title =
                     format!("% of their {what} that {name}'s clients keep beside the others");
-                self.record(&title, per(mixed, alone) * 100.0);
+                self.record(&title, per(mixed, alone.rate) * 100.0);
             }
+            // Each of the three samples has the processor time of the whole load.
+            let together = Sample { rate: first.rate + second.rate + third.rate, ..first };
+            self.figures.record_rate(&format!("{what} of all clients together"), &together);
             let title =
                 format!("ms of the slowest renewal of a lease beside all {what}; none ended");
             self.record(&title, renewal);
@@ -180,14 +199,13 @@ impl<'a> Turn<'a> {
         }
     }
 
-    async fn drive(&self, protocol: Protocol, name: &str) -> anyhow::Result<Sample> {
-        self.follow(self.plan(), protocol, name).await
+    async fn drive(&self, protocol: Protocol, row: Row) -> anyhow::Result<Sample> {
+        self.follow(self.plan(), protocol, row).await
     }
 
-    async fn follow(&self, plan: Plan, protocol: Protocol, name: &str) -> anyhow::Result<Sample> {
-        let row = *ROWS.iter().find(|row| row.name == name).context("no such row")?;
+    async fn follow(&self, plan: Plan, protocol: Protocol, row: Row) -> anyhow::Result<Sample> {
         let apis = self.apis(protocol);
-        Ok(load::drive_as(protocol.kind, row, &apis, &self.cluster, plan).await?.checked(name))
+        Ok(load::drive_as(protocol.kind, row, &apis, &self.cluster, plan).await?.checked(row.name))
     }
 }
 
