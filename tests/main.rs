@@ -95,6 +95,8 @@ mod secure;
 #[cfg(test)]
 mod slow_machines;
 #[cfg(test)]
+mod soak;
+#[cfg(test)]
 mod tidy;
 #[cfg(test)]
 mod tls;

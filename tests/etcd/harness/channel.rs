@@ -31,12 +31,16 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub(super) async fn connect(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).await.expect("the server listens");
-        stream.set_nodelay(true).expect("the socket takes the option");
-        let opened = handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
-        let (sender, connection) = opened.expect("the server speaks HTTP/2");
+        Self::try_connect(address).await.expect("the server listens and speaks HTTP/2")
+    }
+
+    /// Connects to a server that may be down.
+    pub(crate) async fn try_connect(address: SocketAddr) -> anyhow::Result<Self> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         TokioExecutor::new().execute(connection);
-        Self { address, sender, metadata: HeaderMap::new() }
+        Ok(Self { address, sender, metadata: HeaderMap::new() })
     }
 
     /// The same connection, which sends this metadata with each request.
