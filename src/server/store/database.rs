@@ -33,6 +33,13 @@ const WRITE_BUFFER_SPREAD: usize = WRITE_BUFFER_BYTES / 4;
 const FILE_SYNC_BYTES: u64 = 512 * 1024;
 /// Number of write buffers: one collects changes while the other is being written to disk.
 const WRITE_BUFFERS: i32 = 2;
+/// Maximum size of the first sorted level in bytes. Each new table file has the log position and so overlaps
+/// most of this level, which RocksDB therefore writes again after every fourth file.
+const FIRST_LEVEL_BYTES: u64 = 64 * 1024 * 1024;
+/// The size of the files in the sorted levels in bytes. It limits how many old rows a merge copies beside new ones.
+const TABLE_FILE_BYTES: u64 = 16 * 1024 * 1024;
+/// The size of a block in bytes. Rows are only read in their order, and large blocks cost less for each row.
+const BLOCK_BYTES: usize = 64 * 1024;
 /// Size of RocksDB's block cache in bytes. A small cache is enough, because only the few rows with
 /// counters are read more than once.
 const BLOCK_CACHE_BYTES: usize = 1024 * 1024;
@@ -288,6 +295,7 @@ fn write_buffer_bytes() -> usize {
 fn options() -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
+    blocks.set_block_size(BLOCK_BYTES);
     let mut options = Options::default();
     options.create_if_missing(true);
     options.set_block_based_table_factory(&blocks);
@@ -301,6 +309,8 @@ fn options() -> Options {
     options.set_bytes_per_sync(FILE_SYNC_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_db_write_buffer_size(WRITE_BUFFER_BYTES * 2);
+    options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
+    options.set_target_file_size_base(TABLE_FILE_BYTES);
     options.set_max_open_files(OPEN_FILES_MAX);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     options.set_keep_log_file_num(INFO_LOGS);
