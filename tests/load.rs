@@ -446,9 +446,9 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
         http.put_ok("/v1/catalog/register", &body).await;
     }
     waiting(&http, real).await;
-    let before = agent.memory("VmRSS").expect("it runs");
+    let before = agent.memory("RssAnon").expect("it runs");
     let streams = start_idle_reads(&http, reads, real).await;
-    let first = agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads;
+    let first = agent.memory("RssAnon").expect("it runs").saturating_sub(before) / reads;
     if real {
         return (first, 0);
     }
@@ -466,13 +466,13 @@ async fn idle_cost(agent: &Agent, reads: usize, real: bool) -> (usize, usize) {
     report_time(&format!("all {reads} reads were released"), took, GONE_LIMIT);
     println!(
         "{} bytes each stay allocated",
-        agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads
+        agent.memory("RssAnon").expect("it runs").saturating_sub(before) / reads
     );
     // A memory leak would grow with each round.
     let mut again = first;
     for _ in 0..3 {
         let streams = start_idle_reads(&http, reads, real).await;
-        again = agent.memory("VmRSS").expect("it runs").saturating_sub(before) / reads;
+        again = agent.memory("RssAnon").expect("it runs").saturating_sub(before) / reads;
         drop(streams);
         until("the disconnected clients are released", LIMIT, none).await;
     }

@@ -8,6 +8,8 @@
 //!
 //! - **The program uses the system's allocator.** mimalloc used more memory when idle, and neither
 //!   mimalloc nor jemalloc saved a measurable amount of processor time.
+//! - **The code is unmapped once after the start.** Most code that an idle server has touched never runs
+//!   again. Ordering the functions for the linker would need a list of symbols that each build outdates.
 
 mod release;
 

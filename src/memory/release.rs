@@ -10,9 +10,16 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// The process must grow by more than this, in bytes, before memory is returned.
 const GROWTH_MIN: u64 = 32 * 1024 * 1024;
 
-/// Returns free memory whenever the process has grown, until the shutdown signal.
+/// After this time, the code that only the start needs has run.
+const START: Duration = Duration::from_secs(2);
+
+/// Returns the code of the start, and then free memory whenever the process has grown, until the shutdown signal.
 pub async fn release_after_bursts(mut shutdown: Shutdown) {
     let mut growth = Growth { needed: resident_bytes().unwrap_or_default(), was_growing: false };
+    tokio::select! {
+        () = tokio::time::sleep(START) => drop(tokio::task::spawn_blocking(heap::release_code).await),
+        () = shutdown.wait() => return,
+    }
     loop {
         tokio::select! {
             () = tokio::time::sleep(PERIOD) => {}
