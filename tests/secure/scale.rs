@@ -133,11 +133,16 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
     }
     let Fleet { servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
     let (projects, containers) = (number("PROJECTS", 2), number("CONTAINERS", 100));
+    let of_servers = || servers.iter().map(|it| processor_time(it.agent.pid())).sum::<Duration>();
+    let mut times = Vec::new();
     for at in 1..=projects {
-        let before = processor_time(&servers.each_ref());
-        deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
-        let used = processor_time(&servers.each_ref()).saturating_sub(before);
-        println!("    the three servers have used a processor for {used:?}");
+        let before = (of_servers(), processor_time("self"));
+        times.push(deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await);
+        println!(
+            "    the three servers have used a processor for {:?}, and the hosts for {:?}",
+            of_servers().saturating_sub(before.0),
+            processor_time("self").saturating_sub(before.1)
+        );
         if at == 1 || at == projects {
             pages::measure(
                 &servers[1],
@@ -146,6 +151,8 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
             .await;
         }
     }
+    let ratio = times[projects - 1].div_duration_f64(times[0]);
+    println!("the last project has taken {ratio:.2} times as long as the first");
     stays_idle(&api, &hosts.traffic, "p1").await;
     each_has_run_once(&engines, projects * containers);
     tasks.stop(Duration::ZERO).await;
@@ -198,17 +205,16 @@ async fn a_service_on_many_hosts_follows_its_load() {
     tasks.stop(Duration::ZERO).await;
 }
 
-/// The time that the servers have run so far. Linux counts it in hundredths of a second.
-fn processor_time(servers: &[&Member]) -> Duration {
-    let ticks = |server: &&Member| -> u64 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", server.agent.pid())).unwrap();
-        let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
-        fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
-    };
-    Duration::from_millis(servers.iter().map(ticks).sum::<u64>() * 10)
+/// The time that a process has run so far. Linux counts it in hundredths of a second.
+fn processor_time(process: impl std::fmt::Display) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+    let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+    let ticks = fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap());
+    Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
-async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
+/// Returns the time until all containers run.
+async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) -> Duration {
     let (began, writes) = (Instant::now(), traffic.writes());
     api.up(name, deployment(containers, SERVICES)).await;
     let accepted = began.elapsed();
@@ -224,8 +230,9 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     );
     let is_done = || async { Some(api.project(name).await).filter(|it| !it.progress.is_busy) };
     let (view, _) = until("the leader has nothing to do", LIMIT, is_done).await;
-    let running = view.containers.iter().filter(|it| it.report.phase == Phase::Running);
-    assert_eq!((view.containers.len(), running.count()), (containers, containers));
+    let shown = view.containers.iter().filter(|it| it.report.phase == Phase::Running);
+    assert_eq!((view.containers.len(), shown.count()), (containers, containers));
+    running
 }
 
 async fn stays_idle(api: &Api, traffic: &Traffic, project: &str) {

@@ -27,7 +27,7 @@ mod files;
 pub mod ingress;
 mod runtime;
 mod saved_logs;
-#[cfg(feature = "sim")]
+#[cfg(any(test, feature = "sim"))]
 pub mod simulated;
 mod store;
 pub mod volumes;
@@ -35,5 +35,5 @@ pub mod volumes;
 pub use agent::HostAgent;
 pub use docker::{Docker, DockerOptions, StorePorts, StoreUser, connect_to_port};
 pub use files::FileKeeper;
-pub use runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+pub use runtime::{Container, Containers, Creation, Inventory, Runtime, RuntimeError};
 pub use saved_logs::LogKeeper;

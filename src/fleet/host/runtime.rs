@@ -1,6 +1,7 @@
 //! What the scheduler needs of a host's container engine. Docker and the simulation implement it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fleet_types::images::KeptImages;
@@ -49,6 +50,18 @@ pub struct Container {
     pub report: Report,
 }
 
+/// The containers of each project that has any. An engine may return the same list for as long as it is right.
+pub type Containers = BTreeMap<Arc<str>, Arc<[Container]>>;
+
+/// Groups containers, and keeps their order.
+pub(crate) fn by_project(containers: impl IntoIterator<Item = Container>) -> Containers {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for container in containers {
+        all.entry(container.project.clone()).or_default().push(container);
+    }
+    all.into_iter().map(|(project, list)| (project.into(), list.into())).collect()
+}
+
 /// A container to create.
 #[derive(Clone, Copy, Debug)]
 pub struct Creation<'a> {
@@ -79,7 +92,7 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// All containers of the scheduler. They include the effects of all calls that have returned. This
     /// is cheap if little has changed since the last call.
-    fn containers(&self) -> impl Future<Output = Result<Vec<Container>, RuntimeError>> + Send;
+    fn containers(&self) -> impl Future<Output = Result<Containers, RuntimeError>> + Send;
 
     /// Returns when [`Self::containers`] or [`Self::inventory`] may have another result than at the last
     /// return of this method. Cancel safe. It has only one caller at a time.

@@ -101,6 +101,11 @@ impl<R: Runtime> Templates<R> {
         self.drop_key(&key(project, instance));
     }
 
+    /// Whether a project has asked for a template since the last [`Self::forget_unused`].
+    pub(super) fn are_used_by(&self, project: &str) -> bool {
+        self.used.iter().any(|(user, ..)| user == project)
+    }
+
     /// Frees the memory of the templates that nobody has asked for since the last call.
     pub(super) fn forget_unused(&mut self) {
         let used = std::mem::take(&mut self.used);

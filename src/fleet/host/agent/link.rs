@@ -13,7 +13,7 @@ use client::{
     Batch, Client, Lease, LeaseError, LeaseOptions, Raw, Record as _, StoreError, Stored,
 };
 use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
-use fleet_types::{Assignment, Host, RolloutStatus, Status, keys};
+use fleet_types::{Assignment, Host, Status, keys};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -32,7 +32,9 @@ const LINGER: Duration = Duration::from_millis(500);
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
 /// The assignments by project; `None` for one that a later version has written.
-pub(super) type Assignments = BTreeMap<String, Option<Assignment>>;
+pub(super) type Assignments = BTreeMap<String, Option<Arc<Assignment>>>;
+/// The reports by project.
+pub(super) type Statuses = BTreeMap<Arc<str>, Arc<Status>>;
 
 /// What the store wants of this host.
 #[derive(Clone, Debug)]
@@ -48,23 +50,10 @@ pub(super) struct Desired {
 pub(super) struct Observed {
     /// `None` until the Engine has answered once.
     pub host: Option<Host>,
-    /// By project; `None` while the assignments or the containers are unknown.
-    pub statuses: Option<BTreeMap<String, Status>>,
-}
-
-impl Observed {
-    /// Whether no order is in the middle of its steps.
-    fn is_settled(&self) -> bool {
-        let mut reports =
-            self.statuses.iter().flatten().flat_map(|(_, status)| status.reports.values());
-        reports.all(|report| {
-            let has_result = report
-                .rollout_status
-                .as_ref()
-                .is_some_and(|(_, status)| *status != RolloutStatus::Pending);
-            report.order != 0 || report.error.is_some() || has_result
-        })
-    }
+    /// `None` while the assignments or the containers are unknown.
+    pub statuses: Option<Statuses>,
+    /// Whether an order is in the middle of its steps.
+    pub is_busy: bool,
 }
 
 /// The scheduler's part on a host.
@@ -209,10 +198,10 @@ impl HostAgent {
     }
 
     /// Leaves out the containers whose data an earlier host with this name has had. They would start without it.
-    fn read_assignment(&self, raw: &Raw) -> Option<Assignment> {
+    fn read_assignment(&self, raw: &Raw) -> Option<Arc<Assignment>> {
         let mut assignment = Assignment::decode(&raw.0).ok()?;
         assignment.instances.retain(|_, instance| !instance.is_of_other_machine(&self.id));
-        Some(assignment)
+        Some(Arc::new(assignment))
     }
 
     /// Publishes again after a write has failed. The lease goes on meanwhile, because its renewals need no disk.
@@ -247,13 +236,16 @@ impl HostAgent {
         let (client, name) = (&self.client, &self.name);
         let hosts = store::records::<Host>(client, keys::HOST);
         let statuses = store::records_of::<Status>(client, keys::STATUS, name);
-        let values = |all: BTreeMap<String, Stored<Status>>| -> BTreeMap<_, _> {
-            all.into_iter().map(|(project, stored)| (project, stored.value)).collect()
+        let values = |all: BTreeMap<String, Stored<Status>>| -> Statuses {
+            all.into_iter()
+                .map(|(project, stored)| (project.into(), Arc::new(stored.value)))
+                .collect()
         };
         let mut stored = values(statuses.list().await?);
         let mut compare_at = time::now() + time::jitter(COMPARISON_INTERVAL, 1, time::random());
         loop {
-            let Observed { host: found, statuses: wanted } = observed.borrow_and_update().clone();
+            let Observed { host: found, statuses: wanted, .. } =
+                observed.borrow_and_update().clone();
             let (mut batch, found) = (Batch::default(), self.complete(found.unwrap_or_default()));
             if written.as_ref() != Some(&found) {
                 batch.add(hosts.set(name, &found), 0);
@@ -274,7 +266,7 @@ impl HostAgent {
                 client.transact(part).await?;
             }
             if tokio::time::timeout_at(compare_at, observed.changed()).await.is_ok() {
-                drop(timeout(LINGER, observed.wait_for(Observed::is_settled)).await);
+                drop(timeout(LINGER, observed.wait_for(|observed| !observed.is_busy)).await);
                 continue;
             }
             compare_at = time::now() + COMPARISON_INTERVAL;

@@ -6,6 +6,7 @@
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
+//! `projects` says which projects have to be compared.
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
 //! `handover` makes a primary give up its role.
 //!
@@ -15,12 +16,15 @@ mod handover;
 mod images;
 mod last_lines;
 mod link;
+mod projects;
 mod reconcile;
 mod rollout_check;
 mod route_ports;
 mod sampling;
 mod steps;
 mod sweeping;
+#[cfg(test)]
+mod tests;
 mod work;
 
 pub use link::HostAgent;

@@ -1,6 +1,6 @@
 //! Compares the containers with the assignments, starts the next steps, and makes the reports.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +12,13 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::handover::Handovers;
 use super::images::{Readiness, Templates};
-use super::link::{Assignments, Desired, Observed};
+use super::last_lines::LastLines;
+use super::link::{Desired, Observed};
+use super::projects::{Project, Projects};
 use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, next_step, split_spares};
 use super::work::{Key, StepInput, Work};
-use crate::runtime::{Container, Runtime, RuntimeError};
+use crate::runtime::{Container, Containers, Runtime, RuntimeError};
 
 /// A singleton starts only if the lease has at least this time left.
 pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
@@ -24,17 +26,20 @@ pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
 const LISTING_MAX: Duration = Duration::from_secs(30);
 /// The pause while the engine doesn't answer.
 const ENGINE_PAUSE: Duration = Duration::from_millis(500);
-/// The longest pause between two comparisons.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The time between two comparisons of all projects.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Containers by project and name.
-type Found<'a> = BTreeMap<&'a str, BTreeMap<&'a str, Vec<&'a Container>>>;
+/// The containers of a project by the names of their instances.
+type Found<'a> = BTreeMap<&'a str, Vec<&'a Container>>;
 
 pub(super) struct Reconciler<R> {
     runtime: Arc<R>,
     templates: Templates<R>,
     work: Work<R>,
     handovers: Handovers<R>,
+    last_lines: LastLines,
+    /// When all projects are compared next.
+    compare_all_at: Instant,
     /// When the next comparison is due.
     wake_at: Instant,
 }
@@ -44,7 +49,15 @@ impl<R: Runtime> Reconciler<R> {
         let handovers = Handovers::new(Arc::clone(&runtime), client.clone());
         let (templates, work) =
             (Templates::new(Arc::clone(&runtime), client), Work::new(Arc::clone(&runtime)));
-        Self { runtime, templates, work, handovers, wake_at: time::now() }
+        Self {
+            runtime,
+            templates,
+            work,
+            handovers,
+            last_lines: LastLines::default(),
+            compare_all_at: time::now(),
+            wake_at: time::now(),
+        }
     }
 
     pub(super) async fn run(
@@ -52,8 +65,7 @@ impl<R: Runtime> Reconciler<R> {
         mut desired: watch::Receiver<Desired>,
         observed: &watch::Sender<Observed>,
     ) {
-        let mut last_lines = super::last_lines::LastLines::default();
-        let mut route_ports = super::route_ports::RoutePorts::default();
+        let mut projects = Projects::default();
         loop {
             // A step that has ended counts only if the list of containers is read after it.
             self.work.collect();
@@ -62,16 +74,9 @@ impl<R: Runtime> Reconciler<R> {
             let no_answer = || Err(RuntimeError::Unreachable("it takes too long".to_owned()));
             let found = match timeout(LISTING_MAX, listing).await.unwrap_or_else(|_| no_answer()) {
                 Ok((containers, host)) => {
-                    self.wake_at = time::now() + PAUSE_MAX;
                     let desired = desired.borrow_and_update().clone();
-                    let mut statuses = self.compare(&desired, containers);
-                    if let (Some(statuses), Some(orders)) = (&mut statuses, &desired.assignments) {
-                        self.handovers.add(orders, statuses);
-                        last_lines.add(&*self.runtime, statuses).await;
-                        let next = route_ports.add(&*self.runtime, orders, statuses).await;
-                        self.wake_by(next.unwrap_or(self.wake_at));
-                    }
-                    Observed { host: Some(host), statuses }
+                    let found = self.compare(&mut projects, &desired, &containers).await;
+                    Observed { host: Some(host), ..found }
                 }
                 Err(error) => {
                     let mut host = observed.borrow().host.clone();
@@ -81,7 +86,7 @@ impl<R: Runtime> Reconciler<R> {
                     if let Some(host) = &mut host {
                         host.problem.get_or_insert_with(|| error.to_string());
                     }
-                    Observed { host, statuses: None }
+                    Observed { host, ..Observed::default() }
                 }
             };
             observed.send_if_modified(|known| {
@@ -104,71 +109,94 @@ impl<R: Runtime> Reconciler<R> {
         self.wake_at = self.wake_at.min(at);
     }
 
-    fn compare(
+    /// Compares the projects in which something may have changed, and returns the reports of all.
+    async fn compare(
         &mut self,
+        projects: &mut Projects,
         desired: &Desired,
-        mut containers: Vec<Container>,
-    ) -> Option<BTreeMap<String, Status>> {
-        self.fence(desired.singletons_until, &containers);
-        let assignments: &Assignments = desired.assignments.as_ref()?;
-        containers.extend(self.work.foreign(assignments));
-        follow_new_names(assignments, &mut containers);
-        let mut found = Found::new();
-        for container in &containers {
-            let of_project = found.entry(&container.project).or_default();
-            of_project.entry(&container.instance).or_default().push(container);
+        containers: &Containers,
+    ) -> Observed {
+        let now = time::now();
+        if self.compare_all_at <= now {
+            self.compare_all_at = now + PAUSE_MAX;
+            projects.outdate_all();
         }
-        let may_start_singletons = time::now() + START_MARGIN < desired.singletons_until;
-        let (none, no_assignment) = (BTreeMap::new(), Assignment::default());
-        let projects: BTreeSet<_> =
-            found.keys().copied().chain(assignments.keys().map(String::as_str)).collect();
+        self.wake_at = self.compare_all_at;
+        projects.follow_containers(containers);
+        for project in projects.with_singletons() {
+            self.fence(desired.singletons_until, project);
+        }
+        let Some(assignments) = &desired.assignments else { return Observed::default() };
+        projects.follow_assignments(assignments);
         let mut statuses = BTreeMap::new();
-        for project in projects {
-            let status = match assignments.get(project).map_or(Some(&no_assignment), Option::as_ref)
-            {
-                Some(assignment) => {
-                    let found = found.get(project).unwrap_or(&none);
-                    self.compare_project(project, assignment, found, may_start_singletons)
-                }
-                None => Status {
-                    error: Some(
-                        "a newer version leads the scheduler; upgrade this host".to_owned(),
-                    ),
-                    ..Status::default()
-                },
-            };
-            if assignments.contains_key(project) {
-                statuses.insert(project.to_owned(), status);
-            }
+        for (name, project) in projects.due(now) {
+            let status = self.review(name, project, desired);
+            statuses.extend(status.map(|status| (name.to_owned(), status)));
         }
+        // These three forget the projects that were skipped, so a project that needs one of them is never at rest.
         self.templates.forget_unused();
-        self.work.forget_unseen();
-        if let Some(at) = self.work.next_retry() {
-            self.wake_by(at);
+        self.handovers.add(assignments, &mut statuses);
+        self.last_lines.add(&*self.runtime, &mut statuses).await;
+        let is_busy =
+            statuses.values().flat_map(|status| status.reports.values()).any(is_under_way);
+        for (name, mut status) in statuses {
+            let project = projects.get(&name);
+            if let Some(Some(assignment)) = assignments.get(&name) {
+                let next = project.route_ports.add(&*self.runtime, assignment, &mut status).await;
+                project.due = project.due.into_iter().chain(next).min();
+            }
+            project.status = Some(Arc::new(status));
         }
-        Some(statuses)
+        projects.forget_ended();
+        self.wake_by(projects.next_due().unwrap_or(self.wake_at));
+        Observed { host: None, statuses: Some(projects.statuses()), is_busy }
     }
 
-    /// Stops the singletons if the leader may soon start them elsewhere.
-    fn fence(&mut self, until: Instant, containers: &[Container]) {
-        for container in containers
-            .iter()
-            .filter(|container| container.is_singleton && container.report.phase.is_alive())
-        {
-            if time::now() < until {
-                self.wake_by(until);
-            } else {
-                self.work.fence(container);
-                self.wake_by(time::now() + ENGINE_PAUSE);
-            }
+    /// Compares one project, and notes when that is needed again. Returns its status if it has an assignment.
+    fn review(&mut self, name: &str, project: &mut Project, desired: &Desired) -> Option<Status> {
+        let now = time::now();
+        let assigned = desired.assignments.as_ref().and_then(|all| all.get(name));
+        let no_assignment = Assignment::default();
+        let assignment = assigned.map_or(Some(&no_assignment), Option::as_deref);
+        let status = if let Some(assignment) = assignment {
+            let foreign = self.work.foreign(name, assignment);
+            let found = by_instance(assignment, project.containers.iter().chain(&foreign));
+            let may_start_singletons = now + START_MARGIN < desired.singletons_until;
+            self.compare_project(name, assignment, &found, may_start_singletons)
+        } else {
+            let error = "a newer version leads the scheduler; upgrade this host".to_owned();
+            Status { error: Some(error), ..Status::default() }
+        };
+        self.work.forget_unseen(name);
+        project.status = None;
+        project.due = self.work.next_retry(name, now);
+        project.is_at_rest = !self.work.has_calls(name)
+            && !self.templates.are_used_by(name)
+            && !assignment.is_some_and(is_in_transition);
+        if assigned.is_none() && project.containers.is_empty() {
+            // The comparison itself has asked for the project's own key, which only a second call forgets.
+            self.work.forget_unseen(name);
         }
+        assigned.map(|_| status)
+    }
+
+    /// Stops the singletons of a project if the leader may soon start them elsewhere.
+    fn fence(&mut self, until: Instant, project: &mut Project) {
+        if time::now() < until {
+            return self.wake_by(until);
+        }
+        for container in project.singletons() {
+            self.work.fence(container);
+        }
+        project.is_at_rest = false;
+        self.wake_by(time::now() + ENGINE_PAUSE);
     }
 
     fn compare_project(
         &mut self,
         project: &str,
         assignment: &Assignment,
-        found: &BTreeMap<&str, Vec<&Container>>,
+        found: &Found<'_>,
         may_start_singletons: bool,
     ) -> Status {
         let mut status = Status::default();
@@ -344,23 +372,37 @@ impl<R: Runtime> Reconciler<R> {
     }
 }
 
-/// Counts a container whose instance has another name now as an outdated one of that instance.
-fn follow_new_names(assignments: &Assignments, containers: &mut [Container]) {
-    for (project, assignment) in assignments {
-        let Some(Assignment { instances, .. }) = assignment else { continue };
-        for (name, instance) in instances {
-            let Some(former) = instance
-                .options
-                .former_name
-                .as_ref()
-                .filter(|former| !instances.contains_key(*former))
-            else {
-                continue;
-            };
-            let old = containers
-                .iter_mut()
-                .filter(|candidate| candidate.project == *project && candidate.instance == *former);
-            old.for_each(|container| container.instance.clone_from(name));
+/// Whether an order is in the middle of its steps.
+fn is_under_way(report: &Report) -> bool {
+    let has_result =
+        report.rollout_status.as_ref().is_some_and(|(_, status)| *status != RolloutStatus::Pending);
+    report.order == 0 && report.error.is_none() && !has_result
+}
+
+/// Whether the reports on an assignment can change while its containers don't.
+fn is_in_transition(assignment: &Assignment) -> bool {
+    let mut rollouts = assignment.instances.values().map(|instance| &instance.rollout);
+    assignment.takes_over
+        || rollouts.any(|rollout| rollout.check.is_some() || rollout.handover.is_some())
+}
+
+/// A container whose instance has another name now counts as an outdated one of that instance.
+fn by_instance<'a>(
+    Assignment { instances, .. }: &'a Assignment,
+    containers: impl Iterator<Item = &'a Container>,
+) -> Found<'a> {
+    let mut new_names = BTreeMap::new();
+    for (name, instance) in instances {
+        if let Some(former) = &instance.options.former_name
+            && !instances.contains_key(former)
+        {
+            new_names.entry(former).or_insert(name);
         }
     }
+    let mut found = Found::new();
+    for container in containers {
+        let name = new_names.get(&container.instance).copied().unwrap_or(&container.instance);
+        found.entry(name).or_default().push(container);
+    }
+    found
 }

@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::time;
-use fleet_types::{Phase, Status};
+use fleet_types::{Assignment, Phase, Status};
 use tokio::time::Instant;
 
-use super::link::Assignments;
 use crate::runtime::Runtime;
 
 /// The pause between two looks at a closed port is this part of the time since the first look.
@@ -27,7 +26,7 @@ struct Look {
     next: Instant,
 }
 
-/// The last looks, by the ids of the containers.
+/// The last looks in one project, by the ids of the containers.
 #[derive(Default)]
 pub(super) struct RoutePorts(BTreeMap<String, Look>);
 
@@ -36,36 +35,32 @@ impl RoutePorts {
     pub(super) async fn add(
         &mut self,
         runtime: &impl Runtime,
-        assignments: &Assignments,
-        statuses: &mut BTreeMap<String, Status>,
+        assignment: &Assignment,
+        status: &mut Status,
     ) -> Option<Instant> {
         let mut known = std::mem::take(&mut self.0);
-        for (project, status) in statuses {
-            let Some(Some(assignment)) = assignments.get(project) else { continue };
-            for (name, report) in &mut status.reports {
-                let instance = assignment.instances.get(name);
-                let Some(instance) = instance.filter(|_| report.phase == Phase::Running) else {
-                    continue;
-                };
-                let wanted = &instance.spec.route_ports;
-                if wanted.is_empty() {
-                    // This tells the leader that an answer will follow if the service gets a route.
-                    report.route_ports = Some(BTreeMap::new());
-                    continue;
-                }
-                let (started_at, now) = (report.started_at.clone(), time::now());
-                let last = known.remove(&report.id);
-                let last =
-                    last.filter(|look| look.started_at == started_at && look.wanted == *wanted);
-                let (wanted, listeners) = (wanted.clone(), None);
-                let mut look =
-                    last.unwrap_or(Look { started_at, wanted, listeners, first: now, next: now });
-                if look.next <= now {
-                    look.note(runtime.listeners(&report.id).await, now);
-                }
-                report.route_ports = look.result();
-                self.0.insert(report.id.clone(), look);
+        for (name, report) in &mut status.reports {
+            let instance = assignment.instances.get(name);
+            let Some(instance) = instance.filter(|_| report.phase == Phase::Running) else {
+                continue;
+            };
+            let wanted = &instance.spec.route_ports;
+            if wanted.is_empty() {
+                // This tells the leader that an answer will follow if the service gets a route.
+                report.route_ports = Some(BTreeMap::new());
+                continue;
             }
+            let (started_at, now) = (report.started_at.clone(), time::now());
+            let last = known.remove(&report.id);
+            let last = last.filter(|look| look.started_at == started_at && look.wanted == *wanted);
+            let (wanted, listeners) = (wanted.clone(), None);
+            let mut look =
+                last.unwrap_or(Look { started_at, wanted, listeners, first: now, next: now });
+            if look.next <= now {
+                look.note(runtime.listeners(&report.id).await, now);
+            }
+            report.route_ports = look.result();
+            self.0.insert(report.id.clone(), look);
         }
         self.0.values().map(|look| look.next).min()
     }

@@ -18,11 +18,15 @@ impl HostAgent {
     pub(super) async fn post_samples(
         &self,
         runtime: &impl Runtime,
-        desired: watch::Receiver<Desired>,
+        mut desired: watch::Receiver<Desired>,
     ) -> Infallible {
         let (mut of_sample, mut of_post) = (LastProblem::default(), LastProblem::default());
+        let mut counted = counted_instances(&desired.borrow_and_update());
         loop {
-            let (began, counted) = (time::now(), counted(&desired.borrow()));
+            let began = time::now();
+            if desired.has_changed().unwrap_or(false) {
+                counted = counted_instances(&desired.borrow_and_update());
+            }
             let Some(taken) = runtime.sample(&counted).await.transpose() else {
                 sleep_until(began + SAMPLE_INTERVAL).await;
                 continue;
@@ -48,7 +52,7 @@ impl HostAgent {
 }
 
 /// The instances whose connections are counted.
-fn counted(desired: &Desired) -> BTreeSet<String> {
+fn counted_instances(desired: &Desired) -> BTreeSet<String> {
     let assignments = desired.assignments.iter().flat_map(|all| all.values().flatten());
     let instances = assignments.flat_map(|assignment| &assignment.instances);
     instances

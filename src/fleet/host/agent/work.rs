@@ -1,18 +1,18 @@
 //! The calls to the engine that are under way, and the pauses after those that have failed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use fleet_types::Instance;
 use fleet_types::limits::ERROR_CHARS_MAX;
 use fleet_types::template::Template;
+use fleet_types::{Assignment, Instance};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::link::Assignments;
 use super::rollout_check::RolloutChecker;
 use super::steps::Step;
 use crate::runtime::{Container, Creation, Runtime, RuntimeError};
@@ -38,6 +38,11 @@ pub(super) struct Key {
 impl Key {
     pub(super) fn new(project: &str, name: &str) -> Self {
         Self { project: project.to_owned(), name: name.to_owned() }
+    }
+
+    /// All keys of a project.
+    fn all_of(project: &str) -> Range<Self> {
+        Self::new(project, "")..Self::new(&format!("{project}\0"), "")
     }
 }
 
@@ -186,36 +191,36 @@ impl<R: Runtime> Work<R> {
     }
 
     /// The containers of Docker Compose that an instance is to replace.
-    pub(super) fn foreign(&mut self, assignments: &Assignments) -> Vec<Container> {
-        let mut all = Vec::new();
-        for (project, assignment) in assignments {
-            let Some(memory) = self.memory.get_mut(&Key::new(project, "")) else { continue };
-            let Some(assignment) = assignment.as_ref().filter(|assignment| assignment.takes_over)
-            else {
-                memory.foreign = None;
-                continue;
-            };
-            let is_replaced = |container: &&Container| {
-                assignment
-                    .instances
-                    .get(&container.instance)
-                    .is_some_and(|instance| instance.wanted.is_active())
-            };
-            all.extend(memory.foreign.iter().flatten().filter(is_replaced).cloned());
+    pub(super) fn foreign(&mut self, project: &str, assignment: &Assignment) -> Vec<Container> {
+        let Some(memory) = self.memory.get_mut(&Key::new(project, "")) else { return Vec::new() };
+        if !assignment.takes_over {
+            memory.foreign = None;
         }
-        all
+        let is_replaced = |container: &&Container| {
+            let instance = assignment.instances.get(&container.instance);
+            instance.is_some_and(|instance| instance.wanted.is_active())
+        };
+        memory.foreign.iter().flatten().filter(is_replaced).cloned().collect()
     }
 
-    /// When the next pause ends, or a revived singleton counts as recovered.
-    pub(super) fn next_retry(&self) -> Option<Instant> {
+    /// Whether any call for a project is under way.
+    pub(super) fn has_calls(&self, project: &str) -> bool {
+        self.memory.range(Key::all_of(project)).any(|(_, memory)| memory.is_busy)
+    }
+
+    /// When the next pause in a project ends, or a revived singleton counts as recovered.
+    pub(super) fn next_retry(&self, project: &str, after: Instant) -> Option<Instant> {
         let times =
             |memory: &Memory| [memory.retry_at, memory.revived.map(|(_, at)| at + STABLE_AFTER)];
-        self.memory.values().flat_map(times).flatten().filter(|at| *at > time::now()).min()
+        let all = self.memory.range(Key::all_of(project)).flat_map(|(_, memory)| times(memory));
+        all.flatten().filter(|at| *at > after).min()
     }
 
-    /// Forgets the keys that [`Self::is_free`] was not asked for since the last call.
-    pub(super) fn forget_unseen(&mut self) {
-        self.memory.retain(|_, memory| std::mem::take(&mut memory.is_seen) || memory.is_busy);
+    /// Forgets the keys of a project that [`Self::is_free`] was not asked for since the last call.
+    pub(super) fn forget_unseen(&mut self, project: &str) {
+        let is_unseen =
+            |_: &Key, memory: &mut Memory| !std::mem::take(&mut memory.is_seen) && !memory.is_busy;
+        self.memory.extract_if(Key::all_of(project), is_unseen).for_each(drop);
     }
 
     /// Stops a singleton, and remembers to start it when the host has a lease again.

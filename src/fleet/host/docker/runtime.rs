@@ -31,7 +31,9 @@ use super::sweep::Sweeper;
 use super::watch::Cache;
 use super::{hooks, observe};
 use crate::files::FileKeeper;
-use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+use crate::runtime::{
+    Container, Containers, Creation, Inventory, Runtime, RuntimeError, by_project,
+};
 use crate::saved_logs::LogKeeper;
 
 /// How long the hooks of `post_start` may take together.
@@ -231,8 +233,8 @@ impl Runtime for Docker {
         self.describe_host().await
     }
 
-    async fn containers(&self) -> Result<Vec<Container>> {
-        self.refresh().await
+    async fn containers(&self) -> Result<Containers> {
+        self.refresh().await.map(by_project)
     }
 
     async fn changed(&self) {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::machine::{Machine, Run};
 use super::program::Program;
-use crate::runtime::{Container, Creation, Inventory, Runtime, RuntimeError};
+use crate::runtime::{Container, Containers, Creation, Inventory, Runtime, RuntimeError};
 
 type Result<T> = std::result::Result<T, RuntimeError>;
 
@@ -126,12 +126,12 @@ impl Runtime for Engine {
         })
     }
 
-    async fn containers(&self) -> Result<Vec<Container>> {
-        self.read(|machine| machine.containers().map(|(container, _)| container.clone()).collect())
+    async fn containers(&self) -> Result<Containers> {
+        self.read(|machine| machine.listing.clone())
     }
 
     async fn changed(&self) {
-        let next_event = self.settled().next_event();
+        let next_event = self.settled().next_event;
         match next_event {
             Some(at) => drop(timeout_at(at, self.changes.notified()).await),
             None => self.changes.notified().await,

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::program::Program;
 use super::volumes::{Volumes, Write};
-use crate::runtime::{Container, Creation, RuntimeError};
+use crate::runtime::{Container, Containers, Creation, RuntimeError, by_project};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -63,6 +63,11 @@ pub(super) struct Machine {
     pub uses: BTreeMap<String, ContainerUse>,
     pub own_use: HostUse,
     held: BTreeMap<String, Held>,
+    /// The containers of `held`, in the order of their ids. Each change keeps this and `next_event` current, because a
+    /// thousand hosts share the processors of one test.
+    pub listing: Containers,
+    /// When something next happens by itself.
+    pub next_event: Option<Instant>,
     last_id: u64,
 }
 
@@ -85,16 +90,32 @@ impl Machine {
         all.filter_map(|(container, program)| program.volumes.contains(volume).then_some(container))
     }
 
-    /// When something next happens by itself.
-    pub(super) fn next_event(&self) -> Option<Instant> {
-        let times = |held: &Held| [held.recovers, held.ends.map(|(at, _)| at)];
-        self.held.values().flat_map(times).flatten().min()
+    /// Follows a change of one container that has postponed none of its events.
+    fn relist(&mut self, id: &str) {
+        let Some(held) = self.held.get(id) else { return };
+        self.next_event = held.events().chain(self.next_event).min();
+        let container = held.container.clone();
+        let list = self.listing.entry(container.project.as_str().into()).or_default();
+        let mut all = list.to_vec();
+        match all.binary_search_by_key(&id, |listed| listed.report.id.as_str()) {
+            Ok(at) => all[at] = container,
+            Err(at) => all.insert(at, container),
+        }
+        *list = all.into();
+    }
+
+    /// Follows any other change.
+    fn relist_all(&mut self) {
+        self.next_event = self.held.values().flat_map(Held::events).min();
+        self.listing = by_project(self.held.values().map(|held| held.container.clone()));
     }
 
     /// Carries out what is due. Returns whether there was anything.
     pub(super) fn settle(&mut self, now: Instant) -> bool {
-        let has_news = self.next_event().is_some_and(|at| at <= now);
-        for held in self.held.values_mut().filter(|_| has_news) {
+        if self.next_event.is_none_or(|at| at > now) {
+            return false;
+        }
+        for held in self.held.values_mut() {
             let until = held.ends.map_or(now, |(at, _)| at.min(now));
             if let Some((run, at)) = held.run.zip(held.recovers.take_if(|at| *at <= until)) {
                 let (report, works) = (&mut held.container.report, !held.program.is_broken);
@@ -106,7 +127,8 @@ impl Machine {
                 held.end(&mut self.runs, &mut self.volumes, end);
             }
         }
-        has_news
+        self.relist_all();
+        true
     }
 
     fn new_id(&mut self) -> String {
@@ -157,6 +179,7 @@ impl Machine {
         };
         let held = Held { container, program, data, run: None, ends: None, recovers: None };
         self.held.insert(id.clone(), held);
+        self.relist(&id);
         Ok(id)
     }
 
@@ -167,6 +190,7 @@ impl Machine {
             return refusal("the name is in use");
         }
         held.container.has_temporary_name = false;
+        self.relist(id);
         Ok(())
     }
 
@@ -175,6 +199,7 @@ impl Machine {
         if held.run.is_none() {
             held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
         }
+        self.relist(id);
         Ok(())
     }
 
@@ -186,7 +211,9 @@ impl Machine {
         let limit = timeout.map(|seconds| std::time::Duration::from_secs(seconds.into()));
         let takes = held.program.stops_after;
         let end = (now + limit.map_or(takes, |limit| limit.min(takes)), TERMINATED);
-        held.ends.insert(held.ends.map_or(end, |earlier| earlier.min(end))).0
+        let ends = held.ends.insert(held.ends.map_or(end, |earlier| earlier.min(end))).0;
+        self.relist(id);
+        ends
     }
 
     pub(super) fn remove(&mut self, id: &str) -> Result<(), RuntimeError> {
@@ -194,6 +221,7 @@ impl Machine {
             return refusal("the container runs");
         }
         self.held.remove(id);
+        self.relist_all();
         Ok(())
     }
 
@@ -211,6 +239,7 @@ impl Machine {
             held.end(&mut self.runs, &mut self.volumes, (now, FOUND_DEAD));
             held.container.was_interrupted = true;
         }
+        self.relist_all();
     }
 
     pub(super) fn boot(&mut self, now: Instant) {
@@ -220,6 +249,7 @@ impl Machine {
                 held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
             }
         }
+        self.relist_all();
     }
 
     /// Makes the containers of a program fail, except for those that are about to end.
@@ -233,10 +263,15 @@ impl Machine {
                 }
             }
         }
+        self.relist_all();
     }
 }
 
 impl Held {
+    fn events(&self) -> impl Iterator<Item = Instant> {
+        self.recovers.into_iter().chain(self.ends.map(|(at, _)| at))
+    }
+
     fn is_restarted_by_engine(&self) -> bool {
         self.program.restart != Restart::Never && !self.container.is_singleton
     }

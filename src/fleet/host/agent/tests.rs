@@ -1,0 +1,96 @@
+//! Which projects the reconciler compares. A comparison makes a new status, so the same allocation means there was none.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::model::{Consistency, Feature, Index, Query, Unavailable};
+use base::time;
+use client::{Backend, Client, Request, Response};
+use fleet_types::{Assignment, Instance, Phase, Wanted};
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::link::{Desired, Observed};
+use super::reconcile::{PAUSE_MAX, Reconciler};
+use crate::runtime::{Creation, Runtime as _};
+use crate::simulated::{Engine, Program};
+
+/// A store that never answers.
+struct Silent;
+
+impl Backend for Silent {
+    fn send(&self, _: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+        Box::pin(pending())
+    }
+
+    fn changed_now(&self, _: &Query, _: Consistency) -> Option<Index> {
+        None
+    }
+
+    fn last_contact(&self) -> Duration {
+        Duration::MAX
+    }
+
+    fn leader_changed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(pending())
+    }
+
+    fn supports(&self, _: Feature) -> bool {
+        true
+    }
+}
+
+/// Starts a singleton whose project and program have its name, and returns its assignment.
+async fn start(engine: &Engine, name: &str) -> (String, Option<Arc<Assignment>>) {
+    let template = &Program { name: name.to_owned(), ..Program::default() }.definition().template;
+    let creation = Creation {
+        project: name,
+        instance: name,
+        number: 1,
+        incarnation: "",
+        is_singleton: true,
+        template,
+        predecessor: None,
+        is_awaited: false,
+    };
+    engine.pull(template, None).await.unwrap();
+    engine.start(&engine.create(creation).await.unwrap(), template).await.unwrap();
+    let instance = Instance { wanted: Wanted::Run, order: 1, ..Instance::default() };
+    let instances = [(name.to_owned(), instance)].into();
+    (name.to_owned(), Some(Arc::new(Assignment { instances, ..Assignment::default() })))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_project_at_rest_is_compared_only_for_its_own_changes_and_at_intervals() {
+    let engine = Engine::new("h1", Duration::ZERO);
+    let assignments = Some(Arc::new([start(&engine, "a").await, start(&engine, "b").await].into()));
+    let singletons_until = time::now() + PAUSE_MAX * 3 / 2;
+    let desired = watch::Sender::new(Desired { assignments, singletons_until });
+    let observed = watch::Sender::new(Observed::default());
+    let after = async |pause| {
+        sleep(pause).await;
+        observed.borrow().statuses.clone().unwrap()
+    };
+    let story = async {
+        let moment = Duration::from_secs(1);
+        let first = after(moment).await;
+        engine.crash("a");
+        assert_eq!(after(moment).await["a"].reports["a"].phase, Phase::Exited);
+        desired.send_modify(|desired| {
+            Arc::make_mut(desired.assignments.as_mut().unwrap()).remove("a");
+        });
+        let later = after(moment).await;
+        assert_eq!((later.len(), engine.contents().len()), (1, 1));
+        assert!(Arc::ptr_eq(&first["b"], &later["b"]));
+        assert!(!Arc::ptr_eq(&first["b"], &after(PAUSE_MAX).await["b"]));
+        let fenced = after(PAUSE_MAX / 2).await;
+        assert_eq!(fenced["b"].reports["b"].phase, Phase::Exited, "the lease has ended");
+    };
+    let reconciler = Reconciler::new(Arc::new(engine.clone()), Client::local(Silent));
+    tokio::select! {
+        () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
+        () = Box::pin(story) => {}
+    }
+}
