@@ -99,6 +99,16 @@ impl Summary {
         summary.with_problems(&problems)
     }
 
+    /// Only counts the containers. The search for problems takes several times as long.
+    pub fn figures(state: &State) -> Self {
+        let unplaced = state.progress.values().map(|progress| progress.unplaced_count).sum();
+        let mut summary = Self { unplaced, ..Self::default() };
+        for project in state.assignments.keys() {
+            summary.add_containers(state, project, &mut Vec::new());
+        }
+        summary
+    }
+
     /// Puts the sentences of these problems into the summary.
     #[must_use]
     pub fn with_problems(self, problems: &[Problem]) -> Self {

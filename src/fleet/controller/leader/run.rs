@@ -216,8 +216,9 @@ impl<'a> Term<'a> {
         self.spare_images.review(&self.mirror.state);
         if !std::mem::replace(&mut self.is_counted, true) {
             let state = &self.mirror.state;
-            let summary = Summary { usage: Usage::of(state), ..Summary::of(state) };
-            self.leader.summary.send_replace(Some(summary));
+            let known = self.leader.summary.borrow().as_ref().map(|last| last.usage.clone());
+            let usage = known.unwrap_or_else(|| Usage::of(state));
+            self.leader.summary.send_replace(Some(Summary { usage, ..Summary::figures(state) }));
         }
     }
 
@@ -279,8 +280,9 @@ impl<'a> Term<'a> {
             }
         };
         timeout(ECHO_MAX, echo).await.map_err(|_elapsed| End::Replaced)?;
-        // Reports that keep coming must not take more than a quarter of a processor.
-        if took > Duration::from_millis(2) {
+        // Reports that keep coming must not take more than a quarter of a processor. An occasion to rebalance is rare
+        // and plans all projects, so a pause after it would only delay the next command.
+        if took > Duration::from_millis(2) && self.mirror.state.occasion.projects.is_empty() {
             tokio::time::sleep_until(began + took * 4).await;
         }
         Ok(has_writes)

@@ -104,6 +104,8 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
     let is_up = |host: &str| state.standing(host) == Standing::Up;
     let mut needs = BTreeMap::<String, Need>::new();
     for (name, project) in state.projects.iter().filter(|(_, project)| !project.is_ending) {
+        // The images of this project that still have too few users.
+        let mut scarce = BTreeSet::new();
         for service in project
             .services
             .values()
@@ -111,15 +113,21 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
         {
             let new = || Need { image: service.image.clone(), ..Need::default() };
             needs.entry(service.image.id.clone()).or_insert_with(new);
+            scarce.insert(&service.image.id);
         }
         let assignments = state.assignments.get(name).into_iter().flatten();
         for (host, assignment) in assignments.filter(|(host, _)| is_up(host) && !is_other(host)) {
             let active = assignment.instances.values().filter(|copy| copy.wanted.is_active());
             let services = active.filter_map(|copy| project.services.get(&copy.service));
             for id in services.map(|service| &service.image.id).collect::<BTreeSet<_>>() {
-                if let Some(need) = needs.get_mut(id) {
-                    need.users.insert(host.clone());
+                let Some(need) = needs.get_mut(id) else { continue };
+                need.users.insert(host.clone());
+                if need.users.len() >= HOLDERS {
+                    scarce.remove(id);
                 }
+            }
+            if scarce.is_empty() {
+                break;
             }
         }
     }

@@ -44,6 +44,8 @@ pub(super) struct Round<'a> {
     state: &'a State,
     /// The hosts that have not yet given or got a copy, each with the number of containers that it runs.
     free: BTreeMap<&'a str, u32>,
+    /// The overloaded hosts, each with its [`Self::overload`].
+    overloads: BTreeMap<&'a str, usize>,
 }
 
 /// The processors and the memory, in this order.
@@ -64,7 +66,9 @@ impl<'a> Round<'a> {
             let count = u32::try_from(running.count()).unwrap_or(0);
             free.entry(host).and_modify(|all| *all += count);
         }
-        Self { state, free }
+        let round = Self { state, free, overloads: BTreeMap::new() };
+        let overloads = round.free.keys().filter_map(|host| Some((*host, round.overload(host)?)));
+        Self { overloads: overloads.collect(), ..round }
     }
 
     fn strain(&self, host: &str) -> Strain {
@@ -148,8 +152,10 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         }
         let mut spread = self.spread(round);
         movable.sort_by_cached_key(|copy| {
-            let relief =
-                round.overload(copy.host).map(|at| round.shares(copy.host, self.use_of(copy))[at]);
+            let relief = round
+                .overloads
+                .get(copy.host)
+                .map(|at| round.shares(copy.host, self.use_of(copy))[*at]);
             let (containers, is_displaced) = (
                 round.free.get(copy.host).copied(),
                 copy.instance.history.moved == Some(Move::Displaced),
@@ -270,10 +276,11 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         spread: &Spread<'a>,
         round: &Round<'a>,
     ) -> Option<(&'a str, Imbalance<'a>)> {
+        let at = *round.overloads.get(placed.host)?;
         let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
-        let at = round.overload(from).filter(|at| {
-            round.free.contains_key(from) && round.shares(from, used)[*at] >= NOTICEABLE
-        })?;
+        if !round.free.contains_key(from) || round.shares(from, used)[at] < NOTICEABLE {
+            return None;
+        }
         let zones = spread.takers.iter().filter(|(other, _)| spread.gain(&zone, other).is_ge());
         let has_room = |host: &&str| {
             let Strain { present, lasting } = round.strain(host);
@@ -302,13 +309,14 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         spread: &Spread<'a>,
         round: &Round<'a>,
     ) -> Option<(&'a str, Imbalance<'a>)> {
+        if !self.is_gathered() || !placed.instance.history.has_left_home {
+            return None;
+        }
         let (home, used) = (self.updater.view.project.home.as_str(), self.use_of(placed));
         let is_free = |host| round.free.contains_key(host);
         let burdened = round.fullest(home, used, u64::saturating_add);
         let relieved = round.fullest(placed.host, used, u64::saturating_sub);
-        let may_go = self.is_gathered()
-            && placed.instance.history.has_left_home
-            && placed.host != home
+        let may_go = placed.host != home
             && is_free(home)
             && is_free(placed.host)
             && spread.takers.values().flatten().any(|host| *host == home)
@@ -327,9 +335,8 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             return None;
         }
         let Updater { view, name, service, .. } = self.updater;
-        let (from, used, zone) = (placed.host, self.use_of(placed), self.zone(placed.host));
+        let (from, zone) = (placed.host, self.zone(placed.host));
         let (copies, all) = (spread.copies(from), *round.free.get(from)?);
-        let relieved = round.fullest(from, used, u64::saturating_sub);
         let is_last_at_home =
             copies == 1 && from == view.project.home && service.placement.gathers();
         for (other, hosts) in &spread.takers {
@@ -341,8 +348,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             for (to, its_all) in
                 hosts.iter().filter_map(|host| Some((*host, *round.free.get(host)?)))
             {
-                let (its_copies, burdened) =
-                    (spread.copies(to), round.fullest(to, used, u64::saturating_add));
+                let its_copies = spread.copies(to);
                 let why = match (of_zones, copies.cmp(&(its_copies + 1))) {
                     (Ordering::Greater, _) => Imbalance::Zones(&service.placement.spread_over),
                     (Ordering::Equal, Ordering::Greater) => {
@@ -357,6 +363,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                     }
                     _ => break,
                 };
+                let used = self.use_of(placed);
+                let relieved = round.fullest(from, used, u64::saturating_sub);
+                let burdened = round.fullest(to, used, u64::saturating_add);
                 // A new container goes to the host that is less used, whatever the number of all of them.
                 let is_for_service = of_zones.is_gt() || copies > its_copies + 1;
                 if is_for_service && burdened < BUSY || burdened <= relieved + margin(burdened) {
