@@ -23,6 +23,7 @@ pub(super) fn hold(
     given: &Given<'_>,
 ) {
     let mut new = Vec::new();
+    let jobs = before.map(Project::jobs).unwrap_or_default();
     let read =
         |id: &str| Template::decode(&blobs.get(id).cloned().or_else(|| (given.blob)(id))?.0).ok();
     for (name, service) in &mut project.services {
@@ -30,7 +31,7 @@ pub(super) fn hold(
             Change::Up(deployment) if deployment.services.contains_key(name) => {
                 let Some(previous) = service.previous.as_deref_mut() else { continue };
                 // Another template would run a migration again.
-                if before.is_some_and(|project| project.is_job(name)) {
+                if jobs.contains(name.as_str()) {
                     continue;
                 }
                 (previous, read(&service.template))

@@ -1,6 +1,6 @@
 //! Whether the dependencies of a service let it start, and whether its dependents let it stop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Condition, Dependency, Goal, Health, Phase, Service, Standing, Wanted};
 
@@ -155,28 +155,33 @@ fn meets<'a>(placed: &Placed<'a>, condition: Condition) -> Result<bool, Dependen
 
 /// Whether a service that is to stop has to wait for a dependent that is to stop too.
 pub(super) fn is_still_needed(view: &PlanningView<'_>, name: &str) -> bool {
+    view.still_needed.get_or_init(|| still_needed(view)).contains(name)
+}
+
+fn still_needed<'a>(view: &PlanningView<'a>) -> BTreeSet<&'a str> {
     let project = view.project;
-    let stops = |service: &Service| project.is_ending || service.goal == Goal::Stopped;
-    // A dependent that has ended, such as a migration, passes the need of its own dependents on.
-    let (mut dependents, mut next) = (BTreeSet::new(), vec![name]);
-    while let Some(needed) = next.pop() {
-        let direct = project
-            .services
-            .iter()
-            .filter(|(_, service)| stops(service) && service.depends_on.contains_key(needed));
-        next.extend(
-            direct
-                .map(|(dependent, _)| dependent.as_str())
-                .filter(|dependent| *dependent != name && dependents.insert(*dependent)),
-        );
+    let running = view.staying.values().flatten().chain(&view.leaving).filter(|placed| {
+        let wanted = placed.instance.wanted;
+        let may_run = wanted == Wanted::Run || !wanted.is_active() && !placed.is_order_done();
+        // One whose host fails to stop it must not hold up the others.
+        may_run && placed.standing == Standing::Up && placed.report.error.is_none()
+    });
+    let running: BTreeSet<_> = running.map(|placed| placed.instance.service.as_str()).collect();
+    let stops = |service: &&Service| project.is_ending || service.goal == Goal::Stopped;
+    // In a cycle, a service must not wait for itself. Of two dependents, one is always another service.
+    let mut needed_by = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for dependent in running {
+        // A dependent that has ended, such as a migration, passes the need of its own dependents on.
+        let mut next = vec![dependent];
+        while let Some(name) = next.pop() {
+            let Some(service) = project.services.get(name).filter(stops) else { continue };
+            for needed in service.depends_on.keys().filter(|needed| *needed != dependent) {
+                let known = needed_by.entry(needed).or_default();
+                if known.len() < 2 && known.insert(dependent) {
+                    next.push(needed);
+                }
+            }
+        }
     }
-    dependents.into_iter().any(|dependent| {
-        let leaving = view.leaving.iter().filter(|copy| copy.instance.service == dependent);
-        leaving.chain(view.copies(dependent)).any(|placed| {
-            let wanted = placed.instance.wanted;
-            let may_run = wanted == Wanted::Run || !wanted.is_active() && !placed.is_order_done();
-            // One whose host fails to stop it must not hold up the others.
-            may_run && placed.standing == Standing::Up && placed.report.error.is_none()
-        })
-    })
+    needed_by.into_keys().collect()
 }

@@ -1,9 +1,11 @@
 //! Plans all steps of a change, with hosts that succeed at once.
 
+use std::collections::BTreeMap;
+
 use fleet_types::api::{Action, Decision};
 use fleet_types::{
-    HandoverResult, Health, Instance, Phase, Report, Role, RolloutStatus, Standing, State, Status,
-    Wanted,
+    HandoverResult, Health, Instance, Phase, Project, Report, Role, RolloutStatus, Standing, State,
+    Status, Wanted,
 };
 
 use super::draft::Plan;
@@ -17,11 +19,19 @@ const STEPS_WITH_WAITS: u64 = 12;
 
 /// Returns the decisions of all steps. `state` has the changed project, and is as after them afterwards.
 pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
+    steps(state, project, seed).into_iter().flatten().collect()
+}
+
+fn steps(state: &mut State, project: &str, seed: u64) -> Vec<Vec<Decision>> {
     let is_final =
         |decision: &Decision| matches!(decision.action, Action::Unplaced | Action::Stuck);
     let mut decisions = Vec::new();
+    // The end of a long chain is planned without waits anyway, so that begins as soon as a step has nothing to show.
+    let is_long = state.projects.get(project).map_or(0, longest_chain) > STEPS_WITH_WAITS;
+    let mut was_uneventful = false;
     for step in 0..STEPS_MAX {
-        let mode = if step < STEPS_WITH_WAITS { Mode::DryRun } else { Mode::DryRunWithoutWaits };
+        let skips_waits = step >= STEPS_WITH_WAITS || is_long && was_uneventful;
+        let mode = if skips_waits { Mode::DryRunWithoutWaits } else { Mode::DryRun };
         let Some(plan) = plan_all(state, [project], seed.wrapping_add(step), mode).pop() else {
             break;
         };
@@ -31,13 +41,25 @@ pub fn dry_run(state: &mut State, project: &str, seed: u64) -> Vec<Decision> {
         plan.apply_to(state);
         let has_carried_out = carry_out(state, &plan);
         let is_last = is_last && !has_carried_out;
-        decisions
-            .extend(plan.decisions.into_iter().filter(|decision| is_last || !is_final(decision)));
+        was_uneventful = plan.decisions.is_empty() && plan.progress.blocked.is_empty();
+        let shown = plan.decisions.into_iter().filter(|decision| is_last || !is_final(decision));
+        decisions.push(shown.collect());
         if is_last {
             break;
         }
     }
     decisions
+}
+
+/// The most services of which each depends on the next.
+fn longest_chain(project: &Project) -> u64 {
+    let mut lengths = BTreeMap::<&str, u64>::new();
+    for name in project.in_order() {
+        let needed = project.services.get(name).into_iter().flat_map(|own| own.depends_on.keys());
+        let longest = needed.filter_map(|other| lengths.get(other.as_str()).copied()).max();
+        lengths.insert(name, longest.unwrap_or(0) + 1);
+    }
+    lengths.into_values().max().unwrap_or(0)
 }
 
 /// Writes the reports of hosts that do all that they are asked. Returns whether there was anything.
@@ -125,6 +147,30 @@ fn success(instance: &Instance, before: &Report, is_job: bool) -> Report {
         }
         Wanted::Stop | Wanted::Keep | Wanted::Retire => {
             Report { order: instance.order, ..before.clone() }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{Fleet, on};
+
+    #[test]
+    fn a_long_chain_takes_few_steps_unless_it_is_blocked() {
+        for (host, is_blocked) in [("h1", false), ("nowhere", true)] {
+            let mut services = json!({"s0": {"placement": {"constraints": on(host)}}});
+            for at in 1..20 {
+                services[format!("s{at}")] = json!({"depends_on": {format!("s{}", at - 1): {}}});
+            }
+            let mut fleet = Fleet::new(1);
+            fleet.submit(&Fleet::deployment(&services));
+            let steps = steps(&mut fleet.state, "p", 1);
+            assert_eq!(steps.concat().len(), 20);
+            assert_eq!(fleet.state.progress["p"].blocked.contains_key("s9"), is_blocked);
+            assert!(is_blocked || steps.len() <= 5, "{} steps", steps.len());
         }
     }
 }

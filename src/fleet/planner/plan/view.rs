@@ -108,6 +108,8 @@ pub(super) struct PlanningView<'a> {
     pub staying: BTreeMap<&'a str, Vec<Placed<'a>>>,
     /// See [`Gathering::of`].
     pub gathering: OnceCell<Gathering<'a>>,
+    /// See [`is_still_needed`](super::dependencies::is_still_needed).
+    pub still_needed: OnceCell<BTreeSet<&'a str>>,
     targets: BTreeMap<&'a str, Target>,
     /// The services for whose end another one waits.
     jobs: BTreeSet<&'a str>,
@@ -158,6 +160,7 @@ impl<'a> PlanningView<'a> {
             leaving,
             staying,
             gathering: OnceCell::new(),
+            still_needed: OnceCell::new(),
             targets,
             jobs: project.jobs(),
             attached_to: attached.map(|(name, _)| name.as_str()).collect(),
