@@ -250,8 +250,8 @@ impl Cost {
     /// The resources used so far.
     pub(crate) fn read(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut client = machine::usage(std::process::id())?;
-        // This is the main thread. It sends no load, but reads a file for each thread of the servers.
-        client.cpu -= machine::thread_seconds();
+        // This thread is left out: it sends no load, but reads a file for each thread of the servers.
+        client.cpu = machine::client_seconds()?;
         let (servers, disk) = (cluster.usage()?, cluster.disk());
         Ok(Self { servers, client, all_processes: machine::busy_seconds()?, disk })
     }

@@ -31,7 +31,7 @@ pub(crate) struct Memory {
 /// The resources that a process has used so far, or between two moments.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Usage {
-    /// User and system time of all threads and of the children that have ended, in seconds.
+    /// User and system time of all threads, in seconds.
     pub(crate) cpu: f64,
     /// `write` system calls to files or sockets. The kernel doesn't count `send` and its variants.
     pub(crate) writes: f64,
@@ -64,7 +64,7 @@ impl Usage {
     /// The difference to an earlier reading.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
-            cpu: (self.cpu - before.cpu).max(0.0),
+            cpu: self.cpu - before.cpu,
             writes: self.writes - before.writes,
             switches: (self.switches - before.switches).max(0.0),
         }
@@ -97,14 +97,15 @@ pub(crate) fn usage(pid: u32) -> anyhow::Result<Usage> {
     let threads = process.tasks()?.flatten().filter_map(|thread| thread.status().ok());
     let switches = float(threads.filter_map(|status| status.voluntary_ctxt_switches).sum());
     let stat = process.stat()?;
-    let children = (stat.cutime + stat.cstime).cast_unsigned();
-    Ok(Usage { cpu: seconds(stat.utime + stat.stime + children), writes, switches })
+    Ok(Usage { cpu: seconds(stat.utime + stat.stime), writes, switches })
 }
 
-/// The processor seconds that the calling thread has used so far.
-pub(crate) fn thread_seconds() -> f64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::try_from(time).unwrap_or_default().as_secs_f64()
+/// The processor seconds of this program's other threads, and of its children that have ended.
+pub(crate) fn client_seconds() -> anyhow::Result<f64> {
+    let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default().as_secs_f64();
+    let stat = Process::myself()?.stat()?;
+    let children = seconds((stat.cutime + stat.cstime).cast_unsigned());
+    Ok(children - read(ClockId::ThreadCPUTime) + read(ClockId::ProcessCPUTime))
 }
 
 /// The activity of the disk that has `path`, by all processes. `None` if the kernel doesn't count it.

@@ -26,7 +26,7 @@ use crate::rows::{Pace, Row, Workload};
 /// Explains the limit in a report.
 pub(crate) const LEGEND: &str = "The disk's limit is measured before each run. Two files, as for a \
     majority of the servers, are written and synced at the same time, with one value of each \
-    client in a sync.";
+    client in a sync. The median time of a sync counts.";
 /// How long the disk is measured for one row in one run.
 const PROBE_TIME: Duration = Duration::from_millis(300);
 /// The size of a file. At its end, the writes go on at its start.
@@ -76,19 +76,21 @@ fn filled_file(dir: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// The syncs a second at their median time, so that a stall of the machine doesn't lower the limit.
 fn sync_rate(file: &File, batch_bytes: usize) -> io::Result<f64> {
     let batch = random_bytes(&mut Random::new(0), batch_bytes);
     let begin = Instant::now();
-    let mut syncs = 0.0;
+    let mut times = Vec::new();
     for offset in (0..=FILE_BYTES - batch_bytes).step_by(batch_bytes).cycle() {
+        let start = Instant::now();
         file.write_all_at(&batch, offset as u64)?;
         file.sync_data()?;
-        syncs += 1.0;
+        times.push(start.elapsed().as_secs_f64());
         if begin.elapsed() >= PROBE_TIME {
             break;
         }
     }
-    Ok(syncs / begin.elapsed().as_secs_f64())
+    Ok(spread(times).map_or(0.0, |times| times.median.recip()))
 }
 
 #[cfg(test)]
