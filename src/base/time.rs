@@ -5,6 +5,7 @@
 //! can pause the monotonic clock.
 
 use std::cell::RefCell;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rand::rngs::StdRng;
@@ -28,6 +29,26 @@ pub fn wall_millis() -> u64 {
 /// This machine's monotonic time, or the time of a test that has called `tokio::time::pause`.
 pub fn now() -> Instant {
     Instant::now()
+}
+
+/// The pause until the next turn of work that repeats with this `period`. It is at most `period`.
+///
+/// Waking up costs an idle process more than most of its periodic work does. So all periods of a process count from
+/// the same moment, and their work shares wake-ups. That moment is random, so hosts don't all work at once, even if
+/// the same event has started their loops.
+pub fn until_tick(period: Duration) -> Duration {
+    static ORIGIN: LazyLock<(Instant, Duration)> =
+        LazyLock::new(|| (now(), jitter(Duration::from_hours(1), 1, random())));
+    let (start, phase) = *ORIGIN;
+    let passed = (start.elapsed() + phase).as_nanos() % period.as_nanos().max(1);
+    period.saturating_sub(Duration::from_nanos_u128(passed))
+}
+
+/// When the pause of [`until_tick`] ends.
+pub fn next_tick(period: Duration) -> Instant {
+    // The clock is read last, so that the result is never just before the tick.
+    let pause = until_tick(period);
+    now() + pause
 }
 
 /// A duration between zero and `span / one_in`, to add to a wait as jitter. The same `seed` always
@@ -57,4 +78,16 @@ pub fn random() -> u64 {
         });
     }
     GENERATOR.with_borrow_mut(StdRng::next_u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tick_of_a_long_period_is_one_of_a_short_period_too() {
+        let periods = [Duration::from_secs(3), Duration::from_millis(500)];
+        tokio::time::advance(until_tick(periods[0])).await;
+        assert_eq!(periods.map(until_tick), periods);
+    }
 }

@@ -274,7 +274,8 @@ impl<T: Transport> Backend for Remote<T> {
 
     fn supports(&self, feature: Feature) -> bool {
         let members = self.inner.members.borrow();
-        let own = members.iter().filter(|it| it.datacenter == self.inner.options.datacenter);
+        let servers = members.iter().filter(|member| member.is_server());
+        let own = servers.filter(|server| server.datacenter == self.inner.options.datacenter);
         feature.is_read_by(own.map(|member| &**member))
     }
 }

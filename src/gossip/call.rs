@@ -190,7 +190,7 @@ pub(super) async fn reconnect(inner: Arc<Inner>, mut shutdown: Shutdown) {
     loop {
         // Both waits may be cancelled.
         tokio::select! {
-            () = tokio::time::sleep(PROFILE_PERIOD) => {}
+            () = tokio::time::sleep(time::until_tick(PROFILE_PERIOD)) => {}
             () = shutdown.wait() => return,
         }
         if inner.membership.lock().has_left() {
@@ -202,7 +202,8 @@ pub(super) async fn reconnect(inner: Arc<Inner>, mut shutdown: Shutdown) {
             try_to_reach(&inner, member.address, member.id)
         })
         .await;
-        if last_attempt.elapsed() >= RECONNECT_PERIOD {
+        // The margin keeps a turn that comes a moment early from being skipped.
+        if last_attempt.elapsed() + PROFILE_PERIOD / 2 >= RECONNECT_PERIOD {
             last_attempt = time::now();
             reconnect_to_failed(&inner).await;
         }

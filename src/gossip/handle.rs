@@ -204,6 +204,14 @@ impl Gossip {
         self.inner.membership.lock().shared.lock().table.visible().to_vec()
     }
 
+    /// The newest member with this name in the published list, found without reading all members.
+    pub fn member_named(&self, name: &str) -> Option<Arc<Member>> {
+        let members = self.inner.members.borrow();
+        let first = members.partition_point(|member| member.name.as_str() < name);
+        let named = members.iter().skip(first).take_while(|member| member.name == name);
+        named.max_by_key(|member| member.generation).cloned()
+    }
+
     /// Like [`Gossip::members`], but without the members that are gone and whose name another member
     /// has taken over. Users know members by name, so this is the list to show them.
     pub fn current_members(&self) -> Vec<Arc<Member>> {

@@ -24,7 +24,7 @@ use std::time::Duration;
 use base::codec;
 use base::limits::GOSSIP_BYTES_MAX;
 use base::model::{Coordinate, Event, MemberList, MemberStatus};
-use foca::{Config, Foca, PeriodicParams};
+use foca::{Config, Foca, PeriodicParams, Timer};
 use parking_lot::Mutex;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -194,7 +194,9 @@ impl Membership {
             self.runtime.timers.postpone_suspicions(late);
         }
         while let Some(timer) = self.runtime.timers.pop(now) {
-            if self.should_fire(&timer, now) {
+            if matches!(timer, Timer::PeriodicGossip(_)) && self.is_quiet() {
+                self.runtime.timers.pause(now, timer);
+            } else if self.should_fire(&timer, now) {
                 self.run_foca(now, |foca, runtime| foca.handle_timer(timer, runtime));
             }
         }
@@ -235,9 +237,19 @@ impl Membership {
 
     /// Sends new information to a few members immediately, instead of in the next round of gossip.
     pub(super) fn gossip_now(&mut self, now: Instant) {
-        if self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0 {
+        if self.has_news() {
             self.run_foca(now, |foca, runtime| foca.gossip(runtime));
         }
+    }
+
+    fn has_news(&self) -> bool {
+        self.foca.updates_backlog() + self.foca.custom_broadcast_backlog() > 0
+    }
+
+    /// Whether the rounds of gossip can pause. During a suspicion they go on, because their timer shows for how
+    /// long this process was suspended.
+    fn is_quiet(&self) -> bool {
+        !self.has_news() && self.runtime.suspects.is_empty()
     }
 
     /// Sends a user event to all members.
@@ -292,6 +304,9 @@ impl Membership {
             tracing::debug!(%error, "the failure detector refused a message");
         }
         self.runtime.coordinate = None;
+        if !self.is_quiet() {
+            self.runtime.timers.resume(now, GOSSIP_PERIOD);
+        }
     }
 
     /// Configures foca again when the number of members has more than doubled or halved.

@@ -22,18 +22,21 @@ const DATAGRAM_BYTES: usize = 2048;
 /// time.
 const PUBLISH_PERIOD: Duration = Duration::from_millis(50);
 /// Time between two housekeeping runs.
-const HOUSEKEEPING_PERIOD: Duration = Duration::from_millis(250);
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(1);
+/// The same on a server, whose state other servers wait for while a cluster forms.
+const SERVER_HOUSEKEEPING_PERIOD: Duration = Duration::from_millis(250);
 /// Time between a response to a keyring request and its repetition.
 const REPEAT_RESPONSE: Duration = Duration::from_millis(150);
 
 /// Handles packets and timers until shutdown.
 pub(super) async fn run(inner: Arc<Inner>, mut shutdown: Shutdown) {
     let mut buffer = vec![0; DATAGRAM_BYTES];
-    let mut last_housekeeping = time::now();
+    let is_server = inner.options.me.is_server();
+    let period = if is_server { SERVER_HOUSEKEEPING_PERIOD } else { HOUSEKEEPING_PERIOD };
+    let mut housekeeping = time::now() + period;
     loop {
         let due = inner.membership.lock().due();
-        let housekeeping = last_housekeeping + HOUSEKEEPING_PERIOD;
-        let wake = due.unwrap_or(housekeeping).min(housekeeping);
+        let wake = due.into_iter().chain(publication_due(&inner)).fold(housekeeping, Instant::min);
         // Each branch may be cancelled: packets stay in the socket, and timers are still due.
         tokio::select! {
             received = inner.udp.recv_from(&mut buffer) => match received {
@@ -55,12 +58,18 @@ pub(super) async fn run(inner: Arc<Inner>, mut shutdown: Shutdown) {
         }
         let now = time::now();
         inner.membership.lock().tick(now);
-        if now.duration_since(last_housekeeping) >= HOUSEKEEPING_PERIOD {
-            last_housekeeping = now;
+        if now >= housekeeping {
+            housekeeping = time::next_tick(period);
             do_housekeeping(&inner, now);
         }
         process_outputs(&inner);
     }
+}
+
+/// When the changes of members that had to wait may be published.
+fn publication_due(inner: &Inner) -> Option<Instant> {
+    let has_changes = inner.membership.lock().shared.lock().changed;
+    inner.published_at.lock().filter(|_| has_changes).map(|at| at + PUBLISH_PERIOD)
 }
 
 fn handle_packet(inner: &Inner, sealed: &[u8], from: SocketAddr) {

@@ -135,6 +135,7 @@ impl Runtime {
         };
         let is_answered = |probe: &mut Probe| probe.target == target && probe.number == number;
         let Some(probe) = self.probe.take_if(is_answered) else { return };
+        self.timers.end_probe_timeout(self.now);
         if probe.check_started.is_some() {
             self.timers.end_probe(self.now);
         }

@@ -511,6 +511,25 @@ fn a_member_that_answers_over_tcp_is_not_suspected() {
     assert_eq!(world.calls, 0, "there are no TCP checks without lost packets");
 }
 
+#[test]
+fn only_probes_wake_a_member_until_it_has_news() {
+    let mut world = World::settled(8, 0, 11);
+    world.run(Duration::from_secs(20));
+    let wake_ups_in_a_second = |world: &mut World| {
+        let mut times = std::collections::BTreeSet::new();
+        for _ in 0..100 {
+            let due = world.nodes[0].due();
+            world.run(Duration::from_millis(10));
+            times.extend(due.filter(|due| *due <= world.now));
+        }
+        times.len()
+    };
+    assert_eq!(wake_ups_in_a_second(&mut world), 2);
+    world.nodes[0].change_profile(|me| me.expect += 1, world.now);
+    world.after(0);
+    assert!(wake_ups_in_a_second(&mut world) > 2);
+}
+
 /// A refused connection proves that the process ended. If there is no answer, the cause may be a
 /// network partition.
 #[test]

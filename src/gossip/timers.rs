@@ -14,6 +14,8 @@ use super::identity::Identity;
 pub(super) struct Timers {
     heap: BinaryHeap<Reverse<Entry>>,
     next: u64,
+    /// The timers that rest until there is work for them, each with the time at which it was due.
+    paused: Vec<(Instant, Timer<Identity>)>,
 }
 
 struct Entry {
@@ -60,6 +62,28 @@ impl Timers {
             return None;
         }
         self.heap.pop().map(|Reverse(entry)| entry.timer)
+    }
+
+    /// Keeps a periodic timer that is due, until [`Self::resume`].
+    pub(super) fn pause(&mut self, now: Instant, timer: Timer<Identity>) {
+        self.paused.push((now, timer));
+    }
+
+    /// Sets each paused timer to the time that it would have if it had gone on with this `period`.
+    pub(super) fn resume(&mut self, now: Instant, period: Duration) {
+        for (since, timer) in std::mem::take(&mut self.paused) {
+            let passed = now.duration_since(since).as_nanos() % period.as_nanos();
+            self.push(now + period - Duration::from_nanos_u128(passed), timer);
+        }
+    }
+
+    /// Ends the wait for the answer to a probe, which has come. foca needs that timer before the next probe, but
+    /// it isn't worth a wake-up of its own.
+    pub(super) fn end_probe_timeout(&mut self, now: Instant) {
+        self.reschedule(|timer, due| match timer {
+            Timer::SendIndirectProbe { .. } => due.min(now),
+            _ => due,
+        });
     }
 
     /// Postpones the end of every suspicion. This is needed after the process of this member was

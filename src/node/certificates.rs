@@ -145,7 +145,8 @@ impl Certificates {
                 tracing::warn!("{warning}");
             }
             logged = warnings;
-            if tokio::time::timeout(PERIOD, identity.changed(epoch)).await.is_ok() {
+            let pause = base::time::until_tick(PERIOD);
+            if tokio::time::timeout(pause, identity.changed(epoch)).await.is_ok() {
                 epoch = identity.epoch();
                 self.use_identity(&identity);
             }

@@ -94,8 +94,7 @@ pub(super) fn gossip_ports(
     detours: Detours,
 ) -> impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static {
     move |name| {
-        let members = gossip.members();
-        let member = members.iter().filter(|it| it.name == name).max_by_key(|it| it.generation)?;
+        let member = gossip.member_named(name)?;
         Some(detours.apply(SocketAddr::new(member.address.parse().ok()?, member.port)))
     }
 }

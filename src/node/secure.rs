@@ -55,7 +55,7 @@ pub(super) async fn publish_problem(identity: Identity, agent: Agent) {
     };
     let mut shown = false;
     loop {
-        tokio::time::sleep(PROBLEM_ROUND).await;
+        tokio::time::sleep(base::time::until_tick(PROBLEM_ROUND)).await;
         let lacks = identity.report().is_some_and(|report| report.problems.iter().any(is_refusal));
         if std::mem::replace(&mut shown, lacks) != lacks {
             let what = "it has no identity, and so no networks. \"portolan status\" there says why";

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::lifecycle::{Shutdown, Tasks};
 use base::telemetry::LastProblem;
+use base::time::until_tick;
 use tokio::time::timeout;
 
 use super::check::Problem;
@@ -61,7 +62,7 @@ impl Overlay {
             let until_changed = async {
                 tokio::pin!(changed);
                 let mut is_kept = self.compare_filter(&mut last_problem).await;
-                while timeout(COMPARE_INTERVAL, &mut changed).await.is_err() {
+                while timeout(until_tick(COMPARE_INTERVAL), &mut changed).await.is_err() {
                     is_kept = (is_kept && self.inner.kernel.is_filter_untouched())
                         || self.compare_filter(&mut last_problem).await;
                 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use base::lifecycle::{Shutdown, Tasks};
 use base::telemetry::LastProblem;
-use base::time::{jitter, random};
+use base::time::{jitter, next_tick, random};
 use client::Change;
 use tokio::time::{Instant, timeout_at};
 
@@ -149,7 +149,7 @@ impl Overlay {
         let changes = self.inner.kernel.reconcile(&self.wanted(mtu)).await?;
         self.inner.kernel.resize(&self.container_ends()).await;
         tracing::debug!(?changes, "compared the networks in the kernel");
-        forgotten.map(|()| Some(Compared { mtu, next: Instant::now() + COMPARE_INTERVAL }))
+        forgotten.map(|()| Some(Compared { mtu, next: next_tick(COMPARE_INTERVAL) }))
     }
 
     fn container_ends(&self) -> BTreeMap<String, ContainerEnd> {

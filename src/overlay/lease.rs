@@ -7,8 +7,9 @@ use std::time::Duration;
 use base::lifecycle::Shutdown;
 use base::model::SessionId;
 use base::telemetry::LastProblem;
+use base::time;
 use client::{Collection, Lease, LeaseError, LeaseOptions, Raw, Record, StoreError, Stored};
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::addresses::IdleBlocks;
@@ -109,7 +110,7 @@ impl Overlay {
         let lease = lease.map_err(|error| error.to_string())?;
         self.note(|state| state.lease = Some(lease.id()));
         let mut published = self.published(&lease).await.map_err(|error| text(&error))?;
-        let mut ticks = interval(lease.renew_interval());
+        let mut renew_at = time::now();
         let (mut removed, mut idle) = (Vec::new(), IdleBlocks::default());
         loop {
             let changed = self.inner.changed.notified();
@@ -135,7 +136,8 @@ impl Overlay {
             self.inner.balancing.stored_roles.send_replace(state.roles);
             tokio::select! {
                 () = changed => {}
-                _ = ticks.tick() => {
+                () = sleep_until(renew_at) => {
+                    renew_at = time::next_tick(lease.renew_interval());
                     if let Err(error) = lease.renew().await {
                         if matches!(error, LeaseError::Ended) {
                             self.note(|state| state.lease = None);

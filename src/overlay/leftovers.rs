@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use base::lifecycle::Shutdown;
 use base::netns::Found;
-use tokio::time::{Instant, interval};
+use base::time::until_tick;
+use tokio::time::{Instant, sleep};
 
 use super::addresses::Family;
 use super::host::Overlay;
@@ -36,10 +37,10 @@ impl Overlay {
     /// Forgets what has not been used for some time, until the shutdown.
     pub(super) async fn forget_leftovers(self, mut shutdown: Shutdown) {
         let mut since = BTreeMap::new();
-        let mut ticks = interval(COMPARE_INTERVAL);
+        let mut pause = Duration::ZERO;
         loop {
             tokio::select! {
-                _ = ticks.tick() => {}
+                () = sleep(pause) => {}
                 () = shutdown.wait() => return,
             }
             self.note(|_| {}); // writes what a full disk has refused
@@ -61,6 +62,7 @@ impl Overlay {
                     }
                 }
             }
+            pause = until_tick(COMPARE_INTERVAL);
         }
     }
 }

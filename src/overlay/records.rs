@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use base::model::Member;
 use client::{Collection, Raw};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,11 @@ pub const NETWORKS_TAG: &str = "networks";
 pub const ENCRYPTING_FORMAT: u32 = 3;
 /// The first format of members that send probes without encryption too, and reach hosts with tunnel addresses.
 pub const PROBING_FORMAT: u32 = 4;
+
+/// The format of networks that a member knows.
+pub fn networks_format(member: &Member) -> u32 {
+    member.tags.get(NETWORKS_TAG).and_then(|format| format.parse().ok()).unwrap_or(1)
+}
 
 /// A network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -127,7 +127,7 @@ async fn follow(agent: Agent, options: Options, networking: Networking, mut shut
                 }
             }
             withdraw_ended(&registrar, &mut known).await;
-            sleep(RETRY_PAUSE).await;
+            sleep(time::until_tick(RETRY_PAUSE)).await;
         }
     };
     // Dropping these is safe: the agent completes each change that it has begun.

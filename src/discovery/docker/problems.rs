@@ -101,7 +101,7 @@ impl Problems {
     pub(super) async fn report(&self, agent: &Agent) -> Infallible {
         loop {
             agent.set_problems(self.describe(Instant::now())).await;
-            sleep(REPORT_INTERVAL).await;
+            sleep(base::time::until_tick(REPORT_INTERVAL)).await;
         }
     }
 

@@ -153,7 +153,7 @@ impl Follower {
             number,
             own,
             balancer: None,
-            compare_at: time::now() + COMPARE_INTERVAL,
+            compare_at: time::next_tick(COMPARE_INTERVAL),
             last_problem: LastProblem::default(),
         }
     }
@@ -214,7 +214,7 @@ impl Follower {
     async fn write(&mut self, table: Services) -> io::Result<()> {
         let is_due = time::now() >= self.compare_at;
         if is_due {
-            self.compare_at = time::now() + COMPARE_INTERVAL;
+            self.compare_at = time::next_tick(COMPARE_INTERVAL);
         }
         if self.balancer.is_none() {
             // The first container of the network may just be setting up its namespace.

@@ -254,7 +254,7 @@ impl Overlay {
     /// This has a loop of its own, so that a large firewall delays no change of a port.
     async fn read_firewall(&self, mut traffic: watch::Receiver<Traffic>) {
         loop {
-            drop(timeout(COMPARE_INTERVAL, traffic.changed()).await);
+            drop(timeout(time::until_tick(COMPARE_INTERVAL), traffic.changed()).await);
             let (host, traffic) = (self.host().to_owned(), *traffic.borrow());
             let found =
                 spawn_blocking(move || find_problems(&host, traffic)).await.unwrap_or_default();

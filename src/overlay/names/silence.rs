@@ -11,8 +11,9 @@
 //! Gossip itself would be too slow: it probes members in random order, and suspects one after two
 //! seconds at best.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ use base::lifecycle::Tasks;
 use base::time;
 use client::Raw;
 use futures::future::join_all;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use socket2::SockRef;
+use tokio::net::TcpSocket;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::records::{host_in, silent_prefix};
 use crate::directory::{Directory, DirectoryError};
@@ -90,11 +92,14 @@ impl Silence {
         let Some(own_record) = hosts.get(own) else {
             return Vec::new();
         };
-        let mut ring: Vec<_> =
-            hosts.iter().filter(|(name, host)| *name != own && !host.blocks.is_empty()).collect();
-        ring.sort_by_key(|(_, host)| place(host).wrapping_sub(place(own_record)));
+        let distance = |host| place(host).wrapping_sub(place(own_record));
+        let used = hosts.iter().filter(|(_, host)| !host.blocks.is_empty());
+        // A heap orders only the few hosts that are taken from it.
+        let mut ring: BinaryHeap<_> =
+            used.map(|(name, host)| Reverse((distance(host), name))).collect();
+        let nearest = std::iter::from_fn(|| ring.pop()).map(|Reverse((_, name))| name.as_str());
         let mut answering = 0;
-        let observed = ring.into_iter().map(|(name, _)| name.as_str()).take_while(|name| {
+        let observed = nearest.filter(|name| *name != own).take_while(|name| {
             let is_needed = answering < OBSERVED_MIN;
             answering += usize::from(self.misses.get(*name).is_none_or(|misses| *misses == 0));
             is_needed
@@ -128,12 +133,11 @@ impl Overlay {
         tasks.spawn_until_shutdown(self.clone().follow_reports());
         let (overlay, mut shutdown) = (self.clone(), tasks.shutdown());
         tasks.spawn(async move {
-            let mut ticks = interval(PROBE_INTERVAL);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 let round = async {
-                    ticks.tick().await;
+                    let next = time::next_tick(PROBE_INTERVAL);
                     overlay.probe(&gossip_at).await;
+                    sleep_until(next).await;
                 };
                 // Dropping a round closes its connections.
                 tokio::select! {
@@ -196,17 +200,21 @@ impl Overlay {
 /// Whether the host at this address has power. An error of this host, such as a lack of sockets, says
 /// nothing against it.
 async fn answers(at: SocketAddr) -> bool {
-    match timeout(PROBE_INTERVAL, TcpStream::connect(at)).await {
-        Ok(Ok(stream)) => {
-            // A reset ends the connection with one packet, and neither kernel has to remember it.
-            drop(stream.set_zero_linger());
-            true
-        }
+    match timeout(PROBE_INTERVAL, connect_and_reset(at)).await {
+        Ok(Ok(())) => true,
         Ok(Err(error)) => {
             !matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable)
         }
         Err(_elapsed) => false,
     }
+}
+
+/// The reset takes the place of the handshake's last packet, which is delayed for that purpose. So the other agent
+/// isn't woken, and neither kernel has to remember the connection.
+async fn connect_and_reset(at: SocketAddr) -> io::Result<()> {
+    let socket = if at.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    drop(SockRef::from(&socket).set_tcp_quickack(false)); // the probe works without it too
+    socket.connect(at).await?.set_zero_linger()
 }
 
 #[cfg(test)]
@@ -220,6 +228,17 @@ mod tests {
             (format!("h{number}"), serde_json::from_value(record).unwrap())
         };
         (1..=count).map(host).collect()
+    }
+
+    #[tokio::test]
+    async fn probes_leave_no_connections_to_accept() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        for _ in 0..10 {
+            connect_and_reset(listener.local_addr().unwrap()).await.unwrap();
+        }
+        // The kernel completes a handshake if this thread stands still for 200 ms.
+        assert!(listener.incoming().map_while(Result::ok).count() < 5);
     }
 
     #[test]

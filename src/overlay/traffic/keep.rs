@@ -15,20 +15,17 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::followed::Followed;
 use super::probe::Prober;
-use super::problems::{Reports, is_cut_off};
+use super::problems::is_cut_off;
 use super::records::{Access, Failure, PeerRecord, Report, Stage};
 use super::renewal::{ClockWatch, Renewal};
+use super::schedule::{ROUND, Schedule};
 use super::stage::LOOK_INTERVAL;
 use super::ways::{Hosts, Ways};
 use crate::host::Overlay;
 use crate::journal::State;
 use crate::kernel::{Device, Encryption, Key, public_key};
-use crate::records::{NETWORKS_TAG, PROBING_FORMAT};
+use crate::records::{PROBING_FORMAT, networks_format};
 
-/// How often probes are sent. It is multiplied for many hosts, so that the cost of
-/// a host doesn't grow with the cluster.
-const ROUND: Duration = Duration::from_secs(2);
-const HOSTS_A_ROUND: usize = 100;
 /// How often the records of this host are compared with the store, which a restore may have changed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often this host puts back what other programs have removed from the kernel.
@@ -149,7 +146,7 @@ impl Overlay {
                 }
                 is_stored &= self.publish_own(&directory.traffic_reports(), &report, lease).await;
             }
-            let pause = if is_stored { COMPARE_INTERVAL } else { RETRY_PAUSE };
+            let pause = if is_stored { time::until_tick(COMPARE_INTERVAL) } else { RETRY_PAUSE };
             drop(timeout(pause, own.changed()).await);
         }
     }
@@ -159,9 +156,8 @@ impl Overlay {
         let members = self.inner.position.members.borrow().clone();
         let hosts = self.inner.hosts.borrow();
         let outdated = members.iter().filter(|member| {
-            let format = member.tags.get(NETWORKS_TAG).and_then(|format| format.parse().ok());
             member.status == MemberStatus::Alive
-                && format < Some(PROBING_FORMAT)
+                && networks_format(member) < PROBING_FORMAT
                 && hosts.as_ref().is_some_and(|hosts| hosts.contains_key(&member.name))
         });
         outdated.map(|member| member.name.clone()).collect()
@@ -251,7 +247,10 @@ impl<'a> Keeper<'a> {
                 self.plan();
             }
             Some(()) = OptionFuture::from(self.relays.as_mut().map(Followed::next)) => self.plan(),
-            () = self.reports.next() => self.judge(),
+            () = self.reports.next() => {
+                self.judge();
+                self.confirm_losses();
+            }
             () = self.overlay.state_is(is_changed) => {}
             () = self.prober.receive() => {}
             () = sleep_until(next_round) => {}
@@ -291,11 +290,19 @@ impl<'a> Keeper<'a> {
         self.ways = Some(ways);
     }
 
+    fn confirm_losses(&mut self) {
+        for (name, report) in self.reports.records() {
+            if report.value.lost.contains_key(self.overlay.host())
+                && let Some(peer) = self.peers.records().get(name)
+            {
+                self.prober.confirm_loss(peer.value.address);
+            }
+        }
+    }
+
     /// All hosts have the same reports, so they agree on which of them are cut off.
     fn judge(&self) {
-        let all = self.reports.records().iter();
-        let reports: Reports =
-            all.map(|(name, stored)| (name.clone(), stored.value.clone())).collect();
+        let reports = self.reports.records().iter().map(|(name, stored)| (name, &stored.value));
         let is_cut_off = is_cut_off(self.overlay.host(), reports, self.overlay.stage());
         self.overlay.inner.is_cut_off.store(is_cut_off, Ordering::Relaxed);
     }
@@ -322,8 +329,8 @@ impl<'a> Keeper<'a> {
         self.own.peer = Some(PeerRecord { is_last_resort, ..self.record.clone() });
         if is_round {
             let count = self.ways.as_ref().map_or(0, |ways| ways.probed.len());
-            *next_round =
-                time::now() + ROUND * u32::try_from(1 + count / HOSTS_A_ROUND).unwrap_or(1);
+            self.prober.schedule = Schedule::new(count, stage);
+            *next_round = self.prober.schedule.next_round();
             if let Some(ways) = &self.ways {
                 self.prober.round(self.overlay, ways, &device, mtu).await?;
             }

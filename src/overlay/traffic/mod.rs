@@ -11,7 +11,7 @@
 //! `ways` decides which hosts have a link, and which need a server between them. `renewal` repairs silent links.
 //!
 //! Neither WireGuard nor VXLAN reports packets that don't arrive. So all hosts send each other probes (`probe`), also
-//! without encryption, and `problems` explains the lost ones.
+//! without encryption. `schedule` limits their number, and `problems` explains the lost ones.
 
 mod followed;
 mod keep;
@@ -19,6 +19,7 @@ mod probe;
 mod problems;
 mod records;
 mod renewal;
+mod schedule;
 mod stage;
 mod switch;
 mod ways;

@@ -102,12 +102,26 @@ fn blame(reports: &Reports, counts: impl Fn(Loss) -> bool) -> Vec<(&str, Vec<&st
 }
 
 /// Whether `host` is one of the few without which all other hosts reach each other.
-pub(super) fn is_cut_off(host: &str, mut reports: Reports, stage: Stage) -> bool {
+pub(super) fn is_cut_off<'a>(
+    host: &str,
+    reports: impl Iterator<Item = (&'a String, &'a Report)> + Clone,
+    stage: Stage,
+) -> bool {
     // At this stage, the probes take another way than the packets of containers.
     if stage == Stage::Accepting {
         return false;
     }
-    reports.retain(|_, report| (report.stage == Stage::Off) == (stage == Stage::Off));
+    let reports =
+        reports.filter(|(_, report)| (report.stage == Stage::Off) == (stage == Stage::Off));
+    // Every host comes here after each change of a report, and most have no part in any problem.
+    let concerns_host = |(name, report): (&String, &Report)| {
+        let has_problem = report.failure.is_some() || !report.lost.is_empty();
+        has_problem && (name == host || report.lost.contains_key(host))
+    };
+    if !reports.clone().any(concerns_host) {
+        return false;
+    }
+    let reports: Reports = reports.map(|(name, report)| (name.clone(), report.clone())).collect();
     let Some(own) = reports.get(host) else { return false };
     // The word of a single other host is not enough.
     let is_proved = |(blamed, others): &(&str, Vec<&str>)| {
@@ -264,7 +278,7 @@ mod tests {
             let [found] = &explain(&reports)[..] else { panic!("{reports:?}") };
             assert!(found.problem.contains(expected), "{found:?}");
             let cut_off =
-                ["a", "b"].map(|host| is_cut_off(host, reports.clone(), reports["a"].stage));
+                ["a", "b"].map(|host| is_cut_off(host, reports.iter(), reports["a"].stage));
             assert_eq!(cut_off, [true, false], "{expected}");
         }
     }

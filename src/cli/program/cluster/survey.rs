@@ -11,7 +11,7 @@ use base::seal::Keyring;
 use config::{SiteOptions, address_towards, has_address};
 use futures::future::join_all;
 use gossip::{Introduction, Newcomer};
-use overlay::{NETWORKS_TAG, PROBING_FORMAT};
+use overlay::{PROBING_FORMAT, networks_format};
 use tokio::net::TcpListener;
 
 use super::addresses::{Facts, PORTS, behind_nat, shown};
@@ -102,7 +102,7 @@ pub(super) async fn survey(
 }
 
 fn is_outdated(member: &Member) -> bool {
-    member.tags.get(NETWORKS_TAG).and_then(|format| format.parse().ok()) < Some(PROBING_FORMAT)
+    networks_format(member) < PROBING_FORMAT
 }
 
 fn local_towards(member: IpAddr) -> Result<IpAddr> {

@@ -116,7 +116,7 @@ impl<'a> Attempts<'a> {
             if self.last_problem.is_new(&why) {
                 tracing::warn!(why, "{}", self.failure);
             }
-            RETRY_PAUSE
+            base::time::until_tick(RETRY_PAUSE)
         })
     }
 }

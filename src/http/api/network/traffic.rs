@@ -3,7 +3,7 @@
 use access::Stage;
 use access::manage::ManageError;
 use base::model::{Member, MemberStatus};
-use overlay::{ENCRYPTING_FORMAT, NETWORKS_TAG};
+use overlay::{ENCRYPTING_FORMAT, networks_format};
 
 use super::networks::failure;
 use crate::call::{Call, Outcome};
@@ -30,6 +30,5 @@ pub(crate) async fn switch_traffic(call: Call, to_on: bool) -> Outcome {
 
 /// A member that has failed may come back.
 fn is_too_old(member: &Member) -> bool {
-    let format = member.tags.get(NETWORKS_TAG).and_then(|format| format.parse().ok());
-    member.status != MemberStatus::Left && format < Some(ENCRYPTING_FORMAT)
+    member.status != MemberStatus::Left && networks_format(member) < ENCRYPTING_FORMAT
 }
