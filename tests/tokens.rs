@@ -1,4 +1,4 @@
-//! `acl.enabled` in a cluster that is not secure, during an upgrade from a release without tokens.
+//! `acl.enabled` in a cluster that is not secure: the upgrade from a release without tokens, and a revocation.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use hickory_proto::rr::RecordType;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Agent, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, command, create_token,
-    dns_query, free_address, is_consul, shared_input, skip, until,
+    Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, back_off, command,
+    create_token, dns_query, free_address, is_consul, shared_input, skip, until,
 };
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -87,4 +87,32 @@ async fn tokens_wait_for_the_last_server_and_old_agents_keep_their_services() {
     create_token(&new, DNS_TOKEN, rules).await;
     assert_eq!(command(&["acl", "set-agent-token", "dns", DNS_TOKEN], &login).await.0, 0);
     wait_for_records(&new, 1).await;
+}
+
+#[tokio::test]
+async fn a_follower_that_lags_gives_no_key_to_a_deleted_token() {
+    let cluster = Cluster::start_with(&[DENY_BY_DEFAULT]).await;
+    for round in 0..5 {
+        let index = cluster.leader().await;
+        let leader = &cluster.servers[index];
+        let follower = &cluster.servers[(index + 1) % 3];
+        let secret = format!("dddddddd-dddd-dddd-dddd-{round:012}");
+        create_token(leader, &secret, r#"key "serving" { policy = "read" }"#).await;
+        let http = follower.http();
+        let get = async |path: &str| http.get(&format!("{path}?token={secret}")).await;
+        assert_eq!(get("/v1/kv/serving").await.status, 200);
+        assert_eq!(get("/v1/kv/other").await.status, 403);
+        let token = get("/v1/acl/token/self").await.json();
+        let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
+
+        // The follower finds the deletion and the read at the same moment.
+        follower.pause();
+        assert_eq!(leader.http().send("DELETE", &path, &[], "").await.unwrap().status, 200);
+        let resume = async {
+            back_off().await;
+            follower.resume();
+        };
+        let (reply, ()) = tokio::join!(get("/v1/kv/serving"), resume);
+        assert_eq!(reply.status, 403, "{}", reply.text());
+    }
 }

@@ -23,6 +23,7 @@ use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::cache::{Cached, Fetched, Key, Refresh};
+use super::caller::KeyPermit;
 use super::context::{Backends, ListenerState, Options};
 use super::error::Failure;
 use super::json;
@@ -54,6 +55,8 @@ pub(super) struct Call {
     pub peer: Peer,
     /// The client with the request's token; `None` if the servers need none.
     pub acting: Option<Client>,
+    /// It replaces `acting` for a request that only calls [`Call::read_key`].
+    pub key_permit: Option<KeyPermit>,
     /// The client for the other datacenter that carries out the request. It replaces `acting`.
     pub remote: Option<Box<Client>>,
     /// The rights of the token, on routes that this agent decides about; `None` if nothing limits the caller.
@@ -103,17 +106,11 @@ impl Call {
     /// Reads the data with the options of the plan. If the answer is large, the rest of the handler
     /// runs on a thread for costly work.
     pub(super) async fn read(&self, query: Query, plan: &ReadPlan) -> Result<Read, Unavailable> {
-        // The answer for a single key is not dropped while the request waits for memory, because
-        // all readers share its value in memory anyway.
-        let again = (!matches!(query, Query::Kv(_))).then(|| query.clone());
-        let remembered = again
-            .as_ref()
-            .filter(|_| !self.is_remote())
-            .map(|query| self.common.large_queries.of(query));
+        let remembered = (!self.is_remote()).then(|| self.common.large_queries.of(&query));
         if remembered.as_ref().is_some_and(Remembered::is_large) {
             offload::costly().await;
         }
-        let read = self.read_once(query, plan.options).await?;
+        let read = self.read_once(query.clone(), plan.options).await?;
         let bytes = response::estimate(&read.answer);
         if let Some(remembered) = remembered {
             remembered.set(bytes >= limits::HTTP_LARGE_BYTES);
@@ -122,15 +119,39 @@ impl Call {
             return Ok(read);
         }
         let memory = self.quota.answer_now(bytes);
-        let Some(query) = again.filter(|_| memory.is_none()) else {
+        if memory.is_some() {
             self.begin_large_answer(memory, bytes).await?;
             return Ok(read);
-        };
+        }
         // Many requests may wait for memory. So each request drops its answer while it waits, and
         // then reads the data again.
         drop(read);
         self.begin_large_answer(None, bytes).await?;
         self.read_once(query, plan.options.without_wait()).await
+    }
+
+    /// Like [`Call::read`] for the key in the path, with a much smaller future. The answer is not dropped while the
+    /// request waits for memory, because all readers share its value anyway.
+    pub(super) async fn read_key(&self, options: &ReadOptions) -> Result<Read, Unavailable> {
+        let query = || Query::Kv(self.rest.clone());
+        let read = if options.after.is_some() {
+            Box::pin(self.read_once(query(), *options)).await?
+        } else {
+            let mut read = self.client().read(query(), *options).await;
+            if read.is_ok()
+                && self.key_permit.as_ref().is_some_and(|permit| permit.has_ended(self))
+                && let Some(acting) = self.acting_client()
+            {
+                read = Box::pin(acting.read(query(), *options)).await;
+            }
+            self.count_read("kv", read.is_ok());
+            read?
+        };
+        let bytes = response::estimate(&read.answer);
+        if bytes >= limits::HTTP_LARGE_BYTES && self.answer_memory.lock().is_none() {
+            Box::pin(self.begin_large_answer(self.quota.answer_now(bytes), bytes)).await?;
+        }
+        Ok(read)
     }
 
     /// Stores the reserved `memory` of a large answer in this call. If `memory` is `None`, waits

@@ -232,6 +232,7 @@ fn dispatch(
         peer,
         permit: None,
         acting: None,
+        key_permit: None,
         remote: None,
         rights: None,
         body_memory: None,

@@ -17,29 +17,44 @@ use super::wire::KvListJson;
 ///
 /// If the key doesn't exist, a read with an index waits until it is created, as in Consul 1.11 and
 /// later.
-pub(super) async fn get(call: Call) -> Outcome {
-    let plan = call.read_plan(Discovery::No)?;
-    if call.params.has("keys") {
-        return keys(call).await;
-    }
-    let tree = call.params.has("recurse");
-    if !tree {
-        call.required("Missing key name")?;
-    }
-    check_key(&call.rest)?;
-    let key = call.rest.clone();
-    let query = if tree { Query::KvTree(key) } else { Query::Kv(key) };
-    let read = call.read(query, &plan).await?;
-    let Answer::Kv(entries) = &*read.answer else { wrong_answer() };
-    match entries.first() {
-        None => Ok(missing(&read)),
-        Some(entry) if !tree && call.params.has("raw") => Ok(raw(entry.value.clone(), &read)),
-        Some(_) => Ok(call.read_json(&read, || KvListJson(entries))),
+///
+/// The future stays below 1 KiB. For a larger block, glibc's allocator first merges all small free ones, which
+/// makes each small allocation slow.
+#[expect(clippy::manual_async_fn, reason = "the future of an `async fn` holds its argument twice")]
+pub(super) fn get(call: Call) -> impl Future<Output = Outcome> {
+    async move {
+        if call.params.has("keys") {
+            return Box::pin(keys(&call)).await;
+        }
+        if call.params.has("recurse") {
+            return Box::pin(tree(&call)).await;
+        }
+        let options = call.read_plan(Discovery::No)?.options;
+        check_key(call.required("Missing key name")?)?;
+        let read = call.read_key(&options).await?;
+        let Answer::Kv(entries) = &*read.answer else { wrong_answer() };
+        match entries.first() {
+            None => Ok(missing(&read)),
+            Some(entry) if call.params.has("raw") => Ok(raw(entry.value.clone(), &read)),
+            Some(_) => Ok(call.read_json(&read, || KvListJson(entries))),
+        }
     }
 }
 
+/// Lists the keys with a prefix, and their values.
+async fn tree(call: &Call) -> Outcome {
+    let plan = call.read_plan(Discovery::No)?;
+    check_key(&call.rest)?;
+    let read = call.read(Query::KvTree(call.rest.clone()), &plan).await?;
+    let Answer::Kv(entries) = &*read.answer else { wrong_answer() };
+    if entries.is_empty() {
+        return Ok(missing(&read));
+    }
+    Ok(call.read_json(&read, || KvListJson(entries)))
+}
+
 /// Lists the names of the keys with a prefix.
-async fn keys(call: Call) -> Outcome {
+async fn keys(call: &Call) -> Outcome {
     let plan = call.read_plan(Discovery::No)?;
     check_key(&call.rest)?;
     let separator = call.params.get("separator").or_else(|| call.params.get("seperator"));
@@ -168,4 +183,18 @@ pub(super) fn check_key(key: &str) -> Result<(), Failure> {
     }
     let length = key.len();
     Err(Failure::bad(format!("key of {length} bytes is too long, at most {KEY_BYTES_MAX}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_future_of_a_read_is_a_small_block_for_the_allocator() {
+        fn future_bytes<F>(_handler: fn(Call) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = future_bytes(get);
+        assert!(bytes <= 1000, "{bytes} bytes");
+    }
 }

@@ -9,6 +9,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use base::limits::TOKEN_BYTES_MAX;
 use futures::{FutureExt as _, StreamExt as _};
 
+use super::key_permit::KeyPermit;
 use super::rights::{Right, forbidden};
 use super::token::Bearer;
 use crate::call::{Call, Outcome, Output};
@@ -54,11 +55,12 @@ pub(crate) fn admit(call: &mut Call, right: Right, method: &Method) -> Result<Ad
     }
     let Some(acl) = &call.common.guards.acl else { return Ok(Admitted::Now) };
     let mode = acl.mode();
-    if call.token().is_some_and(|token| token.len() > TOKEN_BYTES_MAX) {
+    let token = call.token();
+    if token.is_some_and(|token| token.len() > TOKEN_BYTES_MAX) {
         if mode.is_on {
             return Err(forbidden("ACL not found"));
         }
-    } else if (!mode.denies || call.token().is_none()) && !call.common.guards.is_admin_socket {
+    } else if (!mode.denies || token.is_none()) && !call.common.guards.is_admin_socket {
         let default = acl.token(acl::AgentToken::Default);
         let has_names = WITH_NAMES.iter().any(|it| call.route.starts_with(it));
         acl.note(Sighting {
@@ -67,8 +69,14 @@ pub(crate) fn admit(call: &mut Call, right: Right, method: &Method) -> Result<Ad
             method: method.as_str(),
             route: call.route,
             rest: if has_names { &call.rest } else { "" },
-            token: call.token().or(default.as_ref().map(|it| it.0.as_str())),
+            token: token.or(default.as_ref().map(|it| it.0.as_str())),
         });
+    }
+    if mode.is_on
+        && let Some(permit) = KeyPermit::of(call, method)
+    {
+        call.key_permit = Some(permit);
+        return Ok(Admitted::Now);
     }
     call.acting = call.acting_client();
     // A read may wait or stream, also until after tokens have begun to count.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Denied, Level, Resource, Rights};
+use acl::{Denied, Level, Mode, Resource, Rights};
 use base::model::{Answer, Consistency, Query, Read, Reply, TxnError, Unavailable, Written};
 use base::time;
 use client::{Action, Credential, Response, Secret};
@@ -61,6 +61,23 @@ struct Permission {
 }
 
 impl Replica {
+    /// Decides without waiting that a credential may read a key. The decision holds while [`Self::token_mode`]
+    /// equals the result. `None` is no refusal, because this server may not have the token or its rule yet.
+    pub fn permit_key(&self, credential: &Credential, key: &str) -> Option<Mode> {
+        if self.inner.state_age.needs_barrier(Consistency::Stale) {
+            return None;
+        }
+        // Take the mode before the rights, so that no revocation is lost in between.
+        let mode = self.token_mode();
+        let rights = self.inner.rights(credential).ok()?;
+        rights.allows(Resource::Key, key, Level::Read).then_some(mode)
+    }
+
+    /// A value that changes with each write that may take a right from a token.
+    pub fn token_mode(&self) -> Mode {
+        *self.inner.access.tokens.mode.borrow()
+    }
+
     /// Carries out an action if its sender may.
     pub(in crate::replica) async fn act(
         &self,
