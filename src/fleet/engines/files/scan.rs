@@ -6,6 +6,8 @@ use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use base::time;
 use fleet_types::limits::{TREE_BYTES_MAX, TREE_NODES_MAX};
@@ -13,9 +15,12 @@ use rustix::fs::{Mode, OFlags};
 use serde::{Deserialize, Serialize};
 
 use super::tree::{Hasher, Kind, Node, Tree};
+use crate::volumes::BUFFER_BYTES;
 
 /// A file that is younger than this, in seconds, may change again without getting another time.
 const SETTLED_SECONDS: u64 = 2;
+/// Maximum number of threads that hash the files of one scan.
+const THREADS_MAX: usize = 4;
 
 /// Why a path can't travel.
 #[derive(Debug, thiserror::Error)]
@@ -55,11 +60,24 @@ impl Scanner {
         let Some(root) = present(Root::open(path))? else { return Ok(None) };
         let (found, mut nodes) = (walk(path, root.file.metadata()?)?, Vec::new());
         self.known.retain(|name, _| found.contains_key(name));
-        for (name, metadata) in found {
+        let files = found.iter().enumerate().filter(|(_, (name, metadata))| {
+            metadata.is_file()
+                && self.known.get(*name).is_none_or(|(known, _)| *known != stamp(metadata))
+        });
+        let unknown = files.map(|(number, (name, metadata))| Unhashed {
+            number,
+            name,
+            bytes: metadata.len(),
+        });
+        let mut hashed = hash_all(&root, &unknown.collect::<Vec<_>>())?;
+        for (number, (name, metadata)) in found.into_iter().enumerate() {
             let kind = if metadata.is_dir() {
                 Some(Kind::Folder)
+            } else if let Some(file) = hashed.remove(&number) {
+                present(file)?.inspect(|file| self.remember(&name, &metadata, file, settled))
             } else if metadata.is_file() {
-                present(self.file(&root, (&name, &metadata), settled))?
+                let known = self.known.get(&name);
+                known.map(|(_, hash)| Kind::File { hash: hash.clone(), bytes: metadata.len() })
             } else if metadata.is_symlink() {
                 let target = present(fs::read_link(path.join(&name)))?;
                 target.map(text).transpose()?.map(Kind::Link)
@@ -75,24 +93,67 @@ impl Scanner {
         Ok(self.last.clone())
     }
 
-    fn file(
-        &mut self,
-        root: &Root,
-        (name, metadata): (&str, &Metadata),
-        settled: u64,
-    ) -> io::Result<Kind> {
-        let stamp = (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec());
-        if let Some((_, hash)) = self.known.get(name).filter(|(known, _)| *known == stamp) {
-            return Ok(Kind::File { hash: hash.clone(), bytes: metadata.len() });
+    fn remember(&mut self, name: &str, metadata: &Metadata, file: &Kind, settled: u64) {
+        if let Kind::File { hash, bytes } = file
+            && *bytes == metadata.len()
+            && metadata.ctime().unsigned_abs() < settled
+        {
+            self.known.insert(name.to_owned(), (stamp(metadata), hash.clone()));
         }
-        let mut hasher = Hasher::default();
-        let bytes = io::copy(&mut root.file_at(name)?.take(metadata.len()), &mut hasher)?;
-        let hash = hasher.finish();
-        if metadata.ctime().unsigned_abs() < settled && bytes == metadata.len() {
-            self.known.insert(name.to_owned(), (stamp, hash.clone()));
-        }
-        Ok(Kind::File { hash, bytes })
     }
+}
+
+fn stamp(metadata: &Metadata) -> Stamp {
+    (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())
+}
+
+/// A file that has to be read.
+struct Unhashed<'a> {
+    /// Its position among all that the scan has found.
+    number: usize,
+    name: &'a str,
+    bytes: u64,
+}
+
+impl Unhashed<'_> {
+    fn hash(&self, root: &Root, buffer: &mut [u8]) -> io::Result<Kind> {
+        let mut file = root.file_at(self.name)?.take(self.bytes);
+        let mut hasher = Hasher::default();
+        loop {
+            match file.read(buffer) {
+                Ok(0) => break,
+                Ok(count) => hasher.add(&buffer[..count]),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Kind::File { hash: hasher.finish(), bytes: self.bytes - file.limit() })
+    }
+}
+
+/// Hashes files on several threads, and returns the results by the files' numbers.
+fn hash_all(root: &Root, files: &[Unhashed<'_>]) -> io::Result<BTreeMap<usize, io::Result<Kind>>> {
+    if files.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let taken = std::iter::from_fn(|| files.get(next.fetch_add(1, Ordering::Relaxed)));
+        taken.map(|file| (file.number, file.hash(root, &mut buffer))).collect::<Vec<_>>()
+    };
+    let processors = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        // If a thread can't start, the others take its files.
+        let others: Vec<_> = (1..processors.min(THREADS_MAX).min(files.len()))
+            .filter_map(|_| thread::Builder::new().spawn_scoped(scope, work).ok())
+            .collect();
+        let mut hashed = work();
+        for other in others {
+            hashed.extend(other.join().map_err(|_panic| io::Error::other("a thread has failed"))?);
+        }
+        Ok(hashed.into_iter().collect())
+    })
 }
 
 /// Lists a path and all that is below it.

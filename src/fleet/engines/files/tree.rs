@@ -47,6 +47,11 @@ pub enum Kind {
 }
 
 impl Node {
+    /// The length of a file, and 0 for anything else.
+    pub fn bytes(&self) -> u64 {
+        if let Kind::File { bytes, .. } = self.kind { bytes } else { 0 }
+    }
+
     /// For a file, its name in a host's store. Files with the same name there can be hard links of each other.
     pub fn object(&self) -> Option<String> {
         let Self { mode, uid, gid, kind: Kind::File { hash, .. }, .. } = self else { return None };
@@ -132,8 +137,7 @@ impl Tree {
 }
 
 fn bytes_of(nodes: &[Node]) -> u64 {
-    let length = |node: &Node| if let Kind::File { bytes, .. } = node.kind { bytes } else { 0 };
-    nodes.iter().map(length).fold(0, u64::saturating_add)
+    nodes.iter().map(Node::bytes).fold(0, u64::saturating_add)
 }
 
 /// Each node lies in a folder that an earlier node has made, and so never behind a link.

@@ -12,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use base::time;
 use engines::files::{Hasher, Kind, Node, Tree};
+use rustix::fs::{AtFlags, linkat};
 
 use super::store;
 
@@ -92,10 +93,7 @@ impl Writer<'_> {
         let new = beside(path, "new");
         remove_all(&new)?;
         match &self.tree.nodes[0] {
-            Node { kind: Kind::Folder, .. } => {
-                fs::create_dir(&new)?;
-                self.fill(&new)?;
-            }
+            Node { kind: Kind::Folder, .. } => self.create_all(&new)?,
             node => self.copy(node, &new)?,
         }
         if self.is_writable {
@@ -104,6 +102,21 @@ impl Writer<'_> {
             sync(&new)?;
         }
         Ok(new)
+    }
+
+    /// Creates a folder with its content. The links are made between open folders, because the lookup of two long
+    /// paths costs more than the link itself.
+    fn create_all(&self, root: &Path) -> io::Result<()> {
+        fs::create_dir(root)?;
+        let objects = File::open(&self.objects)?;
+        let folder = File::open(root)?;
+        for node in &self.tree.nodes[1..] {
+            let link = |name| linkat(&objects, name, &folder, &node.path, AtFlags::empty()).is_ok();
+            if self.is_writable || !node.object().is_some_and(link) {
+                self.create(node, &root.join(&node.path))?;
+            }
+        }
+        self.finish_folders(root)
     }
 
     /// Adds and replaces what differs below a folder.
@@ -126,6 +139,11 @@ impl Writer<'_> {
             }
             fs::rename(&part, path)?;
         }
+        self.finish_folders(root)
+    }
+
+    /// Folders get their owners and modes last, because these may forbid writing.
+    fn finish_folders(&self, root: &Path) -> io::Result<()> {
         let mut folders = self.tree.nodes.iter().rev().filter(|node| node.kind == Kind::Folder);
         folders.try_for_each(|node| set_owner_and_mode(&File::open(root.join(&node.path))?, node))
     }

@@ -31,6 +31,8 @@ pub(crate) const WRITABLE: &str = "delivered-writable";
 const TREES: &str = "delivered-trees";
 /// How long a sender may be silent in the middle of a tree. Other transfers of the project wait meanwhile.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
+/// Maximum number of new copies that are remembered. Some containers never start.
+const NEW_COPIES_MAX: usize = 256;
 
 /// A host's part for the files of projects. Cheap to clone.
 #[derive(Clone, Default)]
@@ -41,6 +43,9 @@ struct Inner {
     root: PathBuf,
     originals: Originals,
     projects: Mutex<BTreeMap<String, Weak<Project>>>,
+    /// The id of the tree in each copy that was made for a new container, until that starts. The start needn't
+    /// compare the files then. This is not stored, because a crash can leave a copy incomplete.
+    new_copies: Mutex<BTreeMap<PathBuf, String>>,
 }
 
 /// The files of one project, while something works on them.
@@ -123,10 +128,23 @@ impl FileKeeper {
         let project = self.project(project)?;
         let _copying = project.copying.lock();
         let latest = project.store.latest(&delivery_key(delivery))?.filter(|id| !id.is_empty());
-        let deployed = || delivery.tree.clone().filter(|_| !path.exists());
-        let tree = latest.or_else(deployed).map(|id| project.store.tree(&id)).transpose()?;
-        let Some(tree) = tree.flatten() else { return Ok(false) };
-        project.writer(&tree, false).write(path).map(|()| true)
+        let is_new = !path.exists();
+        let written = self.0.new_copies.lock().remove(path);
+        let deployed = || delivery.tree.clone().filter(|_| is_new);
+        let Some(id) = latest.or_else(deployed) else { return Ok(false) };
+        if !is_new && written.as_ref() == Some(&id) {
+            return Ok(true);
+        }
+        let Some(tree) = project.store.tree(&id)? else { return Ok(false) };
+        project.writer(&tree, false).write(path)?;
+        if is_new {
+            let mut new_copies = self.0.new_copies.lock();
+            if new_copies.len() >= NEW_COPIES_MAX {
+                new_copies.clear();
+            }
+            new_copies.insert(path.to_owned(), id);
+        }
+        Ok(true)
     }
 
     /// Where the writable copy at `path` is kept, if its content was brought to the home host.
@@ -244,6 +262,7 @@ impl FileKeeper {
                 // A container that is created later gets the latest state by itself.
                 let copies: Vec<_> = copies.filter(|path| path.exists()).collect();
                 if !copies.is_empty() {
+                    self.0.new_copies.lock().retain(|path, _| !copies.contains(path));
                     let tree = tree()?;
                     copies.iter().try_for_each(|path| project.writer(&tree, false).write(path))?;
                 }

@@ -9,6 +9,7 @@
 //! | `keeper` | answers the requests, and provides the copies of new containers |
 //! | `store` | the trees of one project on the disk |
 //! | `receive` | the receiver's side of a transfer |
+//! | `objects` | writes and checks the files that arrive |
 //! | `copy` | makes a path equal to a tree |
 //! | `originals` | scans the paths that other hosts follow |
 //! | `delivery` | writes the files that are in a template |
@@ -20,6 +21,7 @@ mod copy;
 mod data;
 mod delivery;
 mod keeper;
+mod objects;
 mod originals;
 mod receive;
 mod store;

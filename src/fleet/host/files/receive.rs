@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, BufRead as _, ErrorKind, Read as _, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
-use engines::files::{Arrival, Channel, Hasher, Kind, Node, Page, Reply, Tree};
+use engines::files::{Arrival, Channel, Kind, Node, Page, Reply, Tree};
 use fleet_types::limits::TREE_NODES_MAX;
 
 use super::copy::{hash_of_file, set_owner_and_mode};
+use super::objects::{Object, write_objects};
 use super::store::{Contents, Store, names};
 
 /// Up to this many files are synced one by one. That doesn't wait for what other programs have written.
@@ -65,17 +65,12 @@ fn receive_parts(
     });
     remove(&store.objects(), &left_over)?;
     channel.send(&Reply::Wants(lacking.keys().copied().collect()))?;
-    let mut changed = None;
-    for (at, name) in lacking {
-        let (node, path) = (&tree.nodes[at], store.objects().join(name));
-        if let Some(count) = receive_file(node, &path, channel)? {
-            bytes += count;
-        } else {
-            std::fs::remove_file(path)?;
-            changed.get_or_insert(node);
-        }
-    }
-    if let Some(node) = changed {
+    let lacking: Vec<_> =
+        lacking.into_iter().map(|(at, name)| Object { name, node: &tree.nodes[at] }).collect();
+    bytes += lacking.iter().map(|object| object.node.bytes()).sum::<u64>();
+    let changed = write_objects(&store.objects(), &lacking, channel.input())?;
+    if let Some(Object { node, .. }) = changed.first() {
+        remove(&store.objects(), &changed.iter().map(|object| object.name.clone()).collect())?;
         let pages = store.0.join("pages");
         remove(&pages, &(&names(&pages)? - &present.pages))?;
         return Ok(Arrival::Changed(node.path.clone()));
@@ -121,34 +116,4 @@ fn receive_tree(
         pages.push(page);
     }
     Tree::of_pages(pages)
-}
-
-/// Returns the file's length, or `None` if its content is not the one of the tree.
-fn receive_file(node: &Node, path: &Path, channel: &mut Channel) -> io::Result<Option<u64>> {
-    let Kind::File { hash, bytes } = &node.kind else { return Ok(None) };
-    let mut time = [0; 8];
-    channel.input().read_exact(&mut time)?;
-    let mut file = match File::create_new(path) {
-        // A copy may still have a link to an earlier file with this name.
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            std::fs::remove_file(path)?;
-            File::create_new(path)?
-        }
-        created => created?,
-    };
-    let (mut input, mut hasher) = (channel.input().take(*bytes), Hasher::default());
-    while input.limit() > 0 {
-        let part = input.fill_buf()?;
-        if part.is_empty() {
-            return Err(io::Error::other("the connection has ended too early"));
-        }
-        hasher.add(part);
-        file.write_all(part)?;
-        let count = part.len();
-        input.consume(count);
-    }
-    set_owner_and_mode(&file, node)?;
-    let seconds = Duration::from_secs(i64::from_be_bytes(time).max(0).unsigned_abs());
-    file.set_modified(UNIX_EPOCH.checked_add(seconds).unwrap_or(UNIX_EPOCH))?;
-    Ok((hasher.finish() == *hash).then_some(*bytes))
 }

@@ -128,6 +128,22 @@ async fn a_copy_follows_each_kind_of_edit_and_gets_only_the_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_start_compares_a_copy_unless_this_agent_has_just_made_it() {
+    let fleet = Fleet::new();
+    fleet.write("site/page", "one");
+    fleet.follow("site").await;
+    let page = fleet.copy().join("page");
+    let repairs = |keeper: &FileKeeper| {
+        super::remove_all(&page).unwrap();
+        assert!(keeper.provide("p", &Delivery::default(), &fleet.copy()).unwrap());
+        page.exists()
+    };
+    assert!(repairs(&FileKeeper::new(fleet.path("h2"))), "after a crash");
+    assert!(!repairs(&fleet.keepers["h2"]), "the first start");
+    assert!(repairs(&fleet.keepers["h2"]), "a later start");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_mounted_file_is_changed_in_place() {
     let fleet = Fleet::new();
     fleet.write("app.conf", "a long first text");
