@@ -366,6 +366,12 @@ mod tests {
         assert!(config.server && config.expect() == 1 && config.datacenter == "north");
         let (code, token) = COMMANDS.run_alone(&["cluster", "token", &folder]);
         assert_eq!((code, first.contains(&token)), (0, true), "{first}\n{token}");
+        for (flag, expected) in [("-advertise", 1), ("-bind", 0)] {
+            let (code, text) =
+                COMMANDS.run_alone(&["cluster", "token", &folder, &format!("{flag}=192.0.2.1")]);
+            assert_eq!((code, text.contains(flag)), (expected, true), "{text}");
+            assert_eq!(text.contains(&token), expected == 0, "{text}");
+        }
         let (code, again) = COMMANDS.run_alone(&create);
         assert_eq!((code, again.contains("set up for a cluster already")), (1, true), "{again}");
         let (code, text) =

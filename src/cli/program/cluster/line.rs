@@ -49,6 +49,17 @@ impl Token {
         if !self.args.is_empty() {
             return console.wrong_number_of_arguments(0, self.args.len());
         }
+        if self.place.advertise.is_some() {
+            return console.fail(
+                "-advertise is for \"cluster create\" and \"cluster join\"; the line has the addresses of the agent",
+            );
+        }
+        // Earlier releases accept -bind, so scripts may pass it. -no-start holds anyway, because nothing is started.
+        if self.place.bind.is_some() {
+            console.print_error(
+                "-bind has no effect here; the line has the addresses of the agent.",
+            )?;
+        }
         if self.rotate || self.place.target.is_remote()? {
             return print_join(console, &self.ask(&self.place.target.open()?).await?);
         }
