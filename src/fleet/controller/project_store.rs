@@ -1,10 +1,16 @@
 //! What becomes of a project's own store (`x-store`) when the project ends.
 //!
 //! Its sessions end with it. Its keys describe the data in its volumes, so they stay until the last volume is deleted.
+//! That includes the external volumes of the services with `x-store`. Their names are stored beside the keys, because
+//! `down -v` may come when the project's record is gone.
+
+use std::collections::BTreeSet;
 
 use base::model::{Command, Unavailable};
-use client::{Client, Collection, Operation, Raw};
-use fleet_types::{State, keys, project_store};
+use client::{Client, Collection, Operation, Raw, StoreError};
+use fleet_types::api::Change;
+use fleet_types::project_store::EXTERNAL_VOLUMES;
+use fleet_types::{Project, State, keys, project_store};
 use planner::Plan;
 
 use crate::store;
@@ -35,29 +41,112 @@ pub(crate) async fn follow_plans(client: &Client, plans: &[Plan]) {
     }
 }
 
+/// The external volumes of the services with `x-store`.
+fn external_volumes(project: &Project) -> BTreeSet<String> {
+    let users: Vec<_> = project.services.values().filter(|service| service.uses_store).collect();
+    let external = project.volumes.iter().filter(|(name, volume)| {
+        let mut users = users.iter();
+        volume.is_external
+            && users.any(|user| user.uses_volume(name) || user.copy_with_volume(name).is_some())
+    });
+    external.map(|(name, _)| name.clone()).collect()
+}
+
+fn exists(state: &State, volume: &str) -> bool {
+    state.hosts.values().any(|host| host.volumes.contains_key(volume))
+}
+
+fn volume_lists(client: &Client, project: &str) -> Collection<BTreeSet<String>> {
+    Collection::new(client, &project_store::root(project))
+}
+
+async fn has_external_data(client: &Client, state: &State, name: &str) -> Result<bool, StoreError> {
+    let stored = volume_lists(client, name).get(EXTERNAL_VOLUMES).await?;
+    Ok(stored.is_some_and(|list| list.value.iter().any(|volume| exists(state, volume))))
+}
+
+/// Stores the names of the external volumes before a command can remove their services. Returns [`Project::keeps_keys`].
+pub(crate) async fn note_external_volumes(
+    client: &Client,
+    state: &State,
+    name: &str,
+    change: &Change,
+) -> Result<bool, StoreError> {
+    let deletes_volumes = matches!(change, Change::Down { volumes: true, .. });
+    let mut volumes = state.projects.get(name).map(external_volumes).unwrap_or_default();
+    if volumes.is_empty() && !deletes_volumes {
+        return Ok(false);
+    }
+    let lists = volume_lists(client, name);
+    let stored = lists.get(EXTERNAL_VOLUMES).await?;
+    let stored: BTreeSet<_> = stored.iter().flat_map(|list| &list.value).cloned().collect();
+    // The volumes of services that were removed earlier still count.
+    volumes.extend(stored.iter().cloned());
+    volumes.retain(|volume| exists(state, volume));
+    if volumes != stored {
+        let operation = if volumes.is_empty() {
+            lists.remove(EXTERNAL_VOLUMES)
+        } else {
+            lists.set(EXTERNAL_VOLUMES, &volumes)
+        };
+        client.transact([operation]).await?;
+    }
+    Ok(deletes_volumes && !volumes.is_empty())
+}
+
 /// Whether the end of a project deletes its keys.
 pub(crate) fn loses_keys(state: &State, name: &str) -> bool {
     state.projects.get(name).is_some_and(|project| {
         let mut owned = state.volumes.iter().filter(|(_, record)| record.project == name);
-        project.deletes_volumes && owned.all(|(volume, _)| project.volumes.contains_key(volume))
+        project.deletes_volumes
+            && !project.keeps_keys
+            && owned.all(|(volume, _)| project.volumes.contains_key(volume))
     })
 }
 
 /// Carries out `down -v` for a project of which only keys are left. No plan is made for such a project.
-pub(crate) async fn remove_left_keys(client: &Client, name: &str) -> Result<(), Unavailable> {
+pub(crate) async fn remove_left_keys(
+    client: &Client,
+    state: &State,
+    name: &str,
+) -> Result<(), StoreError> {
     // A name with a slash would lead into the keys of another project.
-    if !name.contains('/') {
+    if !name.contains('/') && !has_external_data(client, state, name).await? {
         let is_still_gone = store::records::<Raw>(client, keys::PROJECT).expect(name, None);
-        client.transact([is_still_gone, remove_keys(client, name)]).await?;
+        let remove_list = volume_lists(client, name).remove(EXTERNAL_VOLUMES);
+        client.transact([is_still_gone, remove_keys(client, name), remove_list]).await?;
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use fleet_types::{Project, Volume, VolumeHost};
+    use fleet_types::{Host, Service, Volume, VolumeHost};
 
     use super::*;
+
+    #[test]
+    fn keys_stay_while_a_user_of_the_store_has_an_external_volume() {
+        for (uses_store, is_external, on_host, stay) in [
+            (true, true, "data", true),
+            (false, true, "data", false),
+            (true, false, "data", false),
+            (true, true, "other", false),
+        ] {
+            let mut service = Service { uses_store, ..Service::default() };
+            service.placement.volumes.insert("data".to_owned());
+            let mut project = Project { deletes_volumes: true, ..Project::default() };
+            project.services.insert("db".to_owned(), service);
+            project.volumes.insert("data".to_owned(), Volume { is_external, is_remote: false });
+            let mut state = State::default();
+            let host = Host { volumes: [(on_host.to_owned(), None)].into(), ..Host::default() };
+            state.hosts.insert("h1".to_owned(), host);
+            project.keeps_keys =
+                external_volumes(&project).iter().any(|volume| exists(&state, volume));
+            state.projects.insert("shop".to_owned(), project);
+            assert_eq!(loses_keys(&state, "shop"), !stay);
+        }
+    }
 
     #[test]
     fn keys_are_deleted_only_with_the_last_volume() {

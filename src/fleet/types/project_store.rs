@@ -22,6 +22,9 @@ pub fn keys(project: &str) -> String {
     root(project) + "key/"
 }
 
+/// The name below [`root`] of the list of external volumes that the keys may describe. It outlives the project.
+pub const EXTERNAL_VOLUMES: &str = "external-volumes";
+
 /// The prefix of the records of its sessions. Each session holds the lock of its record.
 pub fn sessions(project: &str) -> String {
     root(project) + "session/"

@@ -47,6 +47,9 @@ pub struct Project {
     pub is_ending: bool,
     /// Whether `down` also deletes the volumes.
     pub deletes_volumes: bool,
+    /// Whether its keys in `x-store` stay even then, because they may describe an external volume.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_keys: bool,
     /// The grace period that the last command has given all containers (`--timeout`), in seconds.
     pub timeout: Option<u32>,
     /// The removed services whose anonymous volumes are deleted.
