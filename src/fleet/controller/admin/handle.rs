@@ -27,6 +27,7 @@ use planner::{check_feasible, dry_run, may_be_infeasible};
 use super::error::{AdminError, refuse};
 use super::views;
 use crate::confinement::Review;
+use crate::project_store::{note_external_volumes, remove_left_keys};
 use crate::{differences, networks, store};
 
 /// How often a command begins anew if others change the same record at the same moment.
@@ -221,7 +222,7 @@ impl Admin {
             if let (Err(AdminError::NotFound(_)), Change::Down { volumes: true, .. }, false) =
                 (&outcome, change, manner.is_dry_run)
             {
-                crate::project_store::remove_left_keys(&self.client, name).await?;
+                remove_left_keys(&self.client, &self.state().await?, name).await?;
             }
             outcome
         })
@@ -288,6 +289,8 @@ impl Admin {
                 accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
                 return Ok(accepted);
             }
+            changed.project.keeps_keys =
+                Box::pin(note_external_volumes(&self.client, &state, name, change)).await?;
             if self
                 .write(name, (change, &changed), &Snapshot { records, state }, is_confined)
                 .await?
