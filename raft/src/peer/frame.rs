@@ -163,7 +163,10 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         if let Some(frame) = self.take()? {
             return Ok(Some(frame));
         }
-        self.buffer.reserve(self.room);
+        // The log's cache keeps frames, and each keeps its whole buffer. So a buffer is filled before the next one begins.
+        if !self.buffer.try_reclaim(self.room) && !self.buffer.try_reclaim(self.room / 8) {
+            self.buffer.reserve(self.room);
+        }
         match self.io.read_buf(&mut self.buffer).await? {
             0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
             read if read >= self.room => self.room = READ_BYTES_MAX,
@@ -231,6 +234,16 @@ mod tests {
         reader.accept_entries();
         assert_eq!(reader.next().await.unwrap().seq, 1);
         assert_eq!(reader.next().await.unwrap().seq, 2);
+    }
+
+    #[tokio::test]
+    async fn frames_that_arrive_one_by_one_and_are_kept_share_a_buffer() {
+        let mut out = BytesMut::new();
+        put(&mut out, Kind::Append, 1, b"entry");
+        let mut reader = Reader::new(AsyncReadExt::chain(&out[..], &out[..]));
+        let first = reader.next().await.unwrap().body;
+        let second = reader.next().await.unwrap().body;
+        assert_eq!(second.as_ptr(), first.as_ptr().wrapping_add(out.len()));
     }
 
     #[tokio::test]

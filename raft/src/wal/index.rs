@@ -217,6 +217,13 @@ impl Index {
         }
     }
 
+    /// Gives each payload memory of its own. One that was read with a segment would keep all of that segment.
+    pub(super) fn copy_payloads(&mut self) {
+        for payload in &mut self.payloads {
+            *payload = Bytes::copy_from_slice(payload);
+        }
+    }
+
     fn forget_payload(&mut self) {
         let payload = self.payloads.pop_front();
         self.payload_bytes -= payload.as_ref().map_or(0, cost);

@@ -40,6 +40,7 @@ pub(super) fn recover(
         }
         let found = replay(segment, &bytes, index)?;
         index.trim(cache_bytes);
+        index.copy_payloads();
         before = Some((found, bytes));
     }
     let Some((Found { end, synced }, bytes)) = before else { return Ok(None) };

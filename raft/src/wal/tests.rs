@@ -348,3 +348,14 @@ async fn the_log_finds_its_newest_membership_change() {
     assert_eq!(log.wal().membership(), Some(0), "the truncated change no longer counts");
     log.close().await;
 }
+
+#[tokio::test]
+async fn a_cached_entry_does_not_keep_its_segment_in_memory_after_a_restart() {
+    let mut log = TestLog::new(4096);
+    log.append(&[(1, 0, "a"), (1, 1, "b")]).await.unwrap();
+    log.cache_bytes = 4096;
+    log.reopen().await.unwrap();
+    let records = log.wal().read(0..2, usize::MAX).await.unwrap();
+    log.close().await;
+    assert_eq!(records.iter().filter(|record| record.payload.is_unique()).count(), 2);
+}
