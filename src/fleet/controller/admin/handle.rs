@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
+use base::model::{Answer, Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
 use base::time;
 use client::{Batch, Client, Raw, Record as _, Stored};
 use fleet_types::api::{
@@ -58,22 +58,31 @@ impl std::fmt::Debug for Admin {
     }
 }
 
-/// All records at one moment.
+/// The records that a command needs, at one moment.
 struct Snapshot {
     records: BTreeMap<String, Stored<Raw>>,
     state: State,
 }
 
 impl Admin {
-    /// Reads all records, and decodes those that are `needed`.
+    /// Reads the records that are `needed`.
     async fn read(
         &self,
         needed: impl Fn(&str) -> bool,
     ) -> std::result::Result<Snapshot, Unavailable> {
-        let records = store::records::<Raw>(&self.client, "").list().await?;
+        let query = Query::KvTree(SCHEDULER_PREFIX.to_owned());
+        let read = self.client.read(query, ReadOptions::default()).await?;
+        let Answer::Kv(entries) = &*read.answer else {
+            return Err(Unavailable::NotApplied("a server answered another query".to_owned()));
+        };
+        let records = entries.iter().filter_map(|entry| {
+            let key = entry.key.strip_prefix(SCHEDULER_PREFIX).filter(|key| needed(key))?;
+            Some((key.to_owned(), Stored::<Raw>::decode(Arc::clone(entry)).ok()?))
+        });
+        let records: BTreeMap<_, _> = records.collect();
         let mut state =
             State { servers: (self.servers)(), now: time::wall_seconds(), ..State::default() };
-        for (key, stored) in records.iter().filter(|(key, _)| needed(key)) {
+        for (key, stored) in &records {
             state.apply(key, Some((&stored.value, stored.version().0)));
         }
         Ok(Snapshot { records, state })
