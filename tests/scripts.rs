@@ -11,9 +11,10 @@ use crate::harness::{program, setting, shared_input, skip};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The files of `tests/hosts` that are no scenario: tools, shared functions and benchmarks.
-const NOT_SCENARIOS: [&str; 14] = [
+const NOT_SCENARIOS: [&str; 15] = [
     "common",
     "debian",
+    "dry-run",
     "engines",
     "examples",
     "functions",
