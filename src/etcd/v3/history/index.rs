@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
+use super::key_map::{self, KeyMap};
 use super::version::ByKey;
 use super::{KeyRange, Position, Version, Versions};
 
@@ -15,8 +16,8 @@ struct Newer(VecDeque<Version>);
 #[derive(Default)]
 pub(crate) struct History {
     versions: Versions,
-    /// The key of each entry is the oldest version.
-    keys: BTreeMap<ByKey, Option<Box<Newer>>>,
+    /// The version of each entry is the oldest one of its key.
+    keys: KeyMap<Option<Box<Newer>>>,
     /// The current versions that have a lease, by its id.
     attached: BTreeMap<i64, BTreeSet<ByKey>>,
     live_keys: u64,
@@ -31,8 +32,8 @@ pub(crate) struct KeyVersions<'a> {
 }
 
 impl<'a> KeyVersions<'a> {
-    fn new((oldest, newer): (&'a ByKey, &'a Option<Box<Newer>>)) -> Self {
-        Self { oldest: &oldest.0, newer: newer.as_deref() }
+    fn new(entry: &'a key_map::Entry<Option<Box<Newer>>>) -> Self {
+        Self { oldest: &entry.version, newer: entry.value.as_deref() }
     }
 
     pub(crate) fn key(self) -> &'a [u8] {
@@ -71,15 +72,17 @@ impl History {
 
     /// The value of `key` after all changes below `position`.
     pub(crate) fn before(&self, key: &[u8], position: Position) -> Option<&Version> {
-        KeyVersions::new(self.keys.get_key_value(key)?).before(position)
+        KeyVersions::new(self.keys.get(key)?).before(position)
     }
 
     pub(crate) fn version_count(&self, key: &[u8]) -> usize {
-        self.keys.get(key).map_or(0, |newer| 1 + newer.as_ref().map_or(0, |newer| newer.0.len()))
+        self.keys
+            .get(key)
+            .map_or(0, |entry| 1 + entry.value.as_ref().map_or(0, |newer| newer.0.len()))
     }
 
     pub(crate) fn range(&self, range: KeyRange<'_>) -> impl Iterator<Item = KeyVersions<'_>> {
-        self.keys.range::<[u8], _>(range.bounds()).map(KeyVersions::new)
+        self.keys.range(range).map(KeyVersions::new)
     }
 
     /// The keys of a lease in their order, from `start` on.
@@ -91,17 +94,13 @@ impl History {
 
     /// Adds a version whose position is above all others.
     pub(crate) fn push(&mut self, version: Version) {
-        let replaced = match self.keys.entry(ByKey(version.clone())) {
-            Entry::Vacant(entry) => {
-                entry.insert(None);
-                None
-            }
-            Entry::Occupied(mut entry) => {
-                let current = KeyVersions::new((entry.key(), entry.get()));
-                let replaced = current.before(version.position()).cloned();
-                entry.get_mut().get_or_insert_default().0.push_back(version.clone());
-                replaced
-            }
+        let replaced = if let Some(entry) = self.keys.get_mut(version.key()) {
+            let replaced = KeyVersions::new(entry).before(version.position()).cloned();
+            entry.value.get_or_insert_default().0.push_back(version.clone());
+            replaced
+        } else {
+            self.keys.insert(version.clone(), None);
+            None
         };
         if let Some(replaced) = replaced {
             self.live_keys -= 1;
@@ -128,15 +127,18 @@ impl History {
     /// Removes the oldest version of `key` if it is below `limit`, and returns its position.
     /// The caller makes sure that this is not the key's current value.
     pub(crate) fn remove_oldest(&mut self, key: &[u8], limit: Position) -> Option<Position> {
-        self.keys.get_key_value(key).filter(|(oldest, _)| oldest.0.position() < limit)?;
-        let (ByKey(oldest), newer) = self.keys.remove_entry(key)?;
-        if let Some(mut newer) = newer
+        let entry = self.keys.get_mut(key).filter(|entry| entry.version.position() < limit)?;
+        let oldest = entry.version.clone();
+        if let Some(mut newer) = entry.value.take()
             && let Some(next) = newer.0.pop_front()
         {
             if newer.0.len() < newer.0.capacity() / 4 {
                 newer.0.shrink_to_fit();
             }
-            self.keys.insert(ByKey(next), (!newer.0.is_empty()).then_some(newer));
+            entry.version = next;
+            entry.value = (!newer.0.is_empty()).then_some(newer);
+        } else {
+            self.keys.remove(key);
         }
         self.cost -= oldest.cost();
         self.versions.remove(oldest.position());

@@ -22,11 +22,15 @@ impl<'a> KeyRange<'a> {
 
     /// Whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
-        RangeBounds::<[u8]>::contains(&self.bounds(), key)
+        RangeBounds::<[u8]>::contains(&(Bound::Included(self.start), self.end), key)
     }
 
-    /// The end is never before the start, which would make a `BTreeMap` panic.
-    pub(crate) fn bounds(&self) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
-        (Bound::Included(self.start), self.end)
+    pub(crate) fn start(&self) -> &'a [u8] {
+        self.start
+    }
+
+    /// The end is never before the start.
+    pub(crate) fn end(&self) -> Bound<&'a [u8]> {
+        self.end
     }
 }

@@ -1,6 +1,7 @@
 //! All versions of all keys, ordered both by key and by revision.
 
 mod index;
+mod key_map;
 mod key_range;
 mod version;
 mod versions;
