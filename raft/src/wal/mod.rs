@@ -21,6 +21,7 @@
 //!   write would cost two thread switches for every proposal. So after a kill, the commit index in
 //!   the log may be too low. The node then gets the current one from the leader.
 
+mod checksums;
 mod file;
 #[cfg(feature = "fuzz")]
 pub(crate) mod fuzz;

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::checksums::RangeChecksums;
+
 /// Length of a record's header in bytes: crc, link, length, synced (4 each), kind (1),
 /// term, index (8 each); little-endian.
 pub(super) const HEADER_BYTES: usize = 33;
@@ -123,36 +125,60 @@ pub(super) fn encode(record: &Record, context: RecordContext, out: &mut Vec<u8>)
 /// Decodes the record at the beginning of `bytes`, which were read from `segment` at `offset`.
 /// Returns `None` if there is no valid record.
 pub(super) fn decode(segment: u64, offset: u32, bytes: &Bytes) -> Option<Read> {
-    let header = bytes.get(..HEADER_BYTES)?;
-    let kind = Kind::from_code(header[16])?;
-    let length = usize::try_from(number32(header, 8)).ok()?;
-    if length > PAYLOAD_BYTES_MAX || number32(header, 12) > offset {
-        return None;
-    }
-    let end = HEADER_BYTES.checked_add(length)?;
-    let crc = number32(header, 0);
-    if checksum(segment, offset, bytes.get(4..end)?) != crc {
+    let Header { kind, crc, synced, size } = Header::read(offset, bytes)?;
+    if checksum(segment, offset, &bytes[4..size]) != crc {
         return None;
     }
     let record = Record {
         kind,
-        term: number64(header, 17),
-        index: number64(header, 25),
-        payload: bytes.slice(HEADER_BYTES..end),
+        term: number64(bytes, 17),
+        index: number64(bytes, 25),
+        payload: bytes.slice(HEADER_BYTES..size),
     };
-    Some(Read { record, crc, link: number32(header, 4), synced: number32(header, 12) })
+    Some(Read { record, crc, link: number32(bytes, 4), synced })
 }
 
-/// Whether a record could start with these bytes. This check is cheaper than the checksum.
-pub(super) fn plausible(header: &[u8]) -> bool {
-    header.len() >= HEADER_BYTES && Kind::from_code(header[16]).is_some()
+/// What the bytes at some offset claim, before the checksum shows whether they are a record.
+pub(super) struct Header {
+    kind: Kind,
+    crc: u32,
+    pub(super) synced: u32,
+    /// The length of the header and the payload in bytes.
+    size: usize,
+}
+
+impl Header {
+    /// Returns `None` if no record can start with `bytes` at `offset`, whatever its checksum is.
+    pub(super) fn read(offset: u32, bytes: &[u8]) -> Option<Header> {
+        let header = bytes.get(..HEADER_BYTES)?;
+        let kind = Kind::from_code(header[16])?;
+        let length = usize::try_from(number32(header, 8)).ok()?;
+        let synced = number32(header, 12);
+        let fits = length <= PAYLOAD_BYTES_MAX && length <= bytes.len() - HEADER_BYTES;
+        (fits && synced <= offset).then(|| Header {
+            kind,
+            crc: number32(header, 0),
+            synced,
+            size: HEADER_BYTES + length,
+        })
+    }
+
+    /// Whether the record with this header is valid. `file` has the checksums of its whole segment.
+    pub(super) fn is_valid(&self, segment: u64, offset: u32, file: &RangeChecksums<'_>) -> bool {
+        let start = offset as usize;
+        file.append(seed(segment, offset), start + 4..start + self.size) == self.crc
+    }
 }
 
 fn checksum(segment: u64, offset: u32, bytes: &[u8]) -> u32 {
-    let mut seed = [0; 12];
-    seed[..8].copy_from_slice(&segment.to_le_bytes());
-    seed[8..].copy_from_slice(&offset.to_le_bytes());
-    crc32c::crc32c_append(crc32c::crc32c(&seed), bytes)
+    crc32c::crc32c_append(seed(segment, offset), bytes)
+}
+
+fn seed(segment: u64, offset: u32) -> u32 {
+    let mut place = [0; 12];
+    place[..8].copy_from_slice(&segment.to_le_bytes());
+    place[8..].copy_from_slice(&offset.to_le_bytes());
+    crc32c::crc32c(&place)
 }
 
 fn number32(bytes: &[u8], at: usize) -> u32 {

@@ -9,8 +9,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use super::checksums::RangeChecksums;
 use super::index::{Index, Location};
-use super::record::{self, HEADER_BYTES};
+use super::record::{self, HEADER_BYTES, Header};
 use super::segment::{Folder, SEGMENT_HEADER, Segment};
 use crate::error::Fault;
 
@@ -136,15 +137,17 @@ fn zero(segment: &Segment, at: usize, length: usize) -> std::io::Result<()> {
 /// Searches for a record after `at` that was written after `at` had been synced. Returns the offset
 /// of that record. A valid record alone proves nothing, because the pages of one unsynced write may
 /// reach the disk in any order.
-fn synced_after(number: u64, at: usize, bytes: &Bytes) -> Option<usize> {
+fn synced_after(number: u64, at: usize, bytes: &[u8]) -> Option<usize> {
     // Skip the zeros at the end, which the writer adds in advance.
     let last = bytes.len().checked_sub(HEADER_BYTES)?.min(length_without_zeros(bytes));
-    (at + 1..=last).find(|offset| {
-        record::plausible(&bytes[*offset..])
-            && u32::try_from(*offset).is_ok_and(|offset32| {
-                record::decode(number, offset32, &bytes.slice(*offset..))
-                    .is_some_and(|read| read.synced as usize > at)
-            })
+    // A reused file has old bytes here. Thousands of them may look like the header of a record of
+    // megabytes, so checking one must not read its payload.
+    let checksums = RangeChecksums::new(bytes);
+    (at + 1..=last).find(|&start| {
+        let Ok(offset) = u32::try_from(start) else { return false };
+        Header::read(offset, &bytes[start..]).is_some_and(|header| {
+            header.synced as usize > at && header.is_valid(number, offset, &checksums)
+        })
     })
 }
 

@@ -359,3 +359,37 @@ async fn a_cached_entry_does_not_keep_its_segment_in_memory_after_a_restart() {
     log.close().await;
     assert_eq!(records.iter().filter(|record| record.payload.is_unique()).count(), 2);
 }
+
+/// Reading the payload of each of these headers would take 17 TB of checksums, which is longer than a test may run.
+#[tokio::test]
+async fn old_bytes_that_look_like_long_records_do_not_delay_a_start() {
+    const MIB: u32 = 1024 * 1024;
+    let mut log = TestLog::new(u64::from(64 * MIB));
+    log.append(&[(1, 0, "last")]).await.unwrap();
+    log.close().await;
+    let path = log.segments().remove(0);
+    change(&path, |bytes| {
+        // The checksum, the link, the length, the synced offset and the kind.
+        let header = [0, 0, 56 * MIB, MIB, 2].map(u32::to_le_bytes).concat();
+        bytes.resize(MIB as usize, 0);
+        bytes.extend(header.repeat(300_000));
+        bytes.resize(64 * MIB as usize, 0);
+    });
+    log.open().unwrap();
+    assert_eq!(log.texts().await, [(1, 0, "last".to_owned())]);
+    log.close().await;
+}
+
+#[tokio::test]
+async fn a_long_record_proves_that_the_damage_before_it_was_synced() {
+    let mut log = TestLog::new(1024 * 1024);
+    log.append(&[(1, 0, "damaged")]).await.unwrap();
+    log.append(&[(1, 1, &"long".repeat(50_000))]).await.unwrap();
+    log.close().await;
+    let path = log.segments().remove(0);
+    let at = find(&path, "damaged");
+    change(&path, |bytes| bytes[at] ^= 1);
+    let fault = log.open().unwrap_err().to_string();
+    let later = at + "damaged".len();
+    assert!(fault.contains(&format!("synced before offset {later}")), "{fault}");
+}
