@@ -298,7 +298,9 @@ mod tests {
             }
             assert_eq!(map.len(), model.len());
         }
-        model.keys().for_each(|key| map.remove(key));
+        for key in model.keys() {
+            map.remove(key);
+        }
         assert_eq!((map.len(), map.leaves.len()), (0, 0));
     }
 }
