@@ -76,13 +76,20 @@ fn disk_can_be_slow_full_or_failing() {
     let (succeeded, output) = script(&disk, "head -c 500000 /dev/zero >b && sync -f b");
     assert!(succeeded, "{output}");
 
-    disk.fail(DiskFault::FailedFlush).unwrap();
-    let (succeeded, output) = script(&disk, "echo >c && sync c");
-    assert!(!succeeded && output.contains("Input/output error"), "{output}");
-    disk.repair().unwrap();
-    disk.fail(DiskFault::FailedWrite).unwrap();
-    let (succeeded, output) = script(&disk, "echo >d && sync d");
-    assert!(!succeeded && output.contains("Input/output error"), "{output}");
-    disk.repair().unwrap();
-    assert!(script(&disk, "echo >e && sync e").0);
+    for fault in [DiskFault::FailedFlush, DiskFault::FailedWrite] {
+        let failed_before = disk.counts().failed;
+        disk.fail(fault).unwrap();
+        // Once a commit of its journal has failed, ext4 refuses all changes. The kernel commits at
+        // times of its own, so the first sync can have either error. The second comes after a commit.
+        for text in ["echo >c && sync c", "sync -f . 2>/dev/null; echo >d && sync d"] {
+            let (succeeded, output) = script(&disk, text);
+            let is_disk_error =
+                output.contains("Input/output error") || output.contains("Read-only file system");
+            assert!(!succeeded && is_disk_error, "{fault:?}: {output}");
+            assert!(disk.counts().failed > failed_before, "{fault:?} has failed no request");
+        }
+        disk.repair().unwrap();
+        let (succeeded, output) = script(&disk, "echo >e && sync e");
+        assert!(succeeded, "after {fault:?}: {output}");
+    }
 }
