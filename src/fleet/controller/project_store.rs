@@ -65,6 +65,15 @@ async fn has_external_data(client: &Client, state: &State, name: &str) -> Result
     Ok(stored.is_some_and(|list| list.value.iter().any(|volume| exists(state, volume))))
 }
 
+/// Only `down -v` forgets a volume that no host lists. At other commands, its host or its plugin may just be away.
+fn volumes_to_note(
+    state: &State,
+    known: BTreeSet<String>,
+    deletes_volumes: bool,
+) -> BTreeSet<String> {
+    known.into_iter().filter(|volume| !deletes_volumes || exists(state, volume)).collect()
+}
+
 /// Stores the names of the external volumes before a command can remove their services. Returns [`Project::keeps_keys`].
 pub(crate) async fn note_external_volumes(
     client: &Client,
@@ -73,16 +82,15 @@ pub(crate) async fn note_external_volumes(
     change: &Change,
 ) -> Result<bool, StoreError> {
     let deletes_volumes = matches!(change, Change::Down { volumes: true, .. });
-    let mut volumes = state.projects.get(name).map(external_volumes).unwrap_or_default();
-    if volumes.is_empty() && !deletes_volumes {
+    let mounted = state.projects.get(name).map(external_volumes).unwrap_or_default();
+    if mounted.is_empty() && !deletes_volumes {
         return Ok(false);
     }
     let lists = volume_lists(client, name);
     let stored = lists.get(EXTERNAL_VOLUMES).await?;
     let stored: BTreeSet<_> = stored.iter().flat_map(|list| &list.value).cloned().collect();
     // The volumes of services that were removed earlier still count.
-    volumes.extend(stored.iter().cloned());
-    volumes.retain(|volume| exists(state, volume));
+    let volumes = volumes_to_note(state, &mounted | &stored, deletes_volumes);
     if volumes != stored {
         let operation = if volumes.is_empty() {
             lists.remove(EXTERNAL_VOLUMES)
@@ -146,6 +154,16 @@ mod tests {
             state.projects.insert("shop".to_owned(), project);
             assert_eq!(loses_keys(&state, "shop"), !stay);
         }
+    }
+
+    #[test]
+    fn an_unlisted_volume_is_forgotten_only_when_volumes_are_deleted() {
+        let mut state = State::default();
+        let host = Host { volumes: [("listed".to_owned(), None)].into(), ..Host::default() };
+        state.hosts.insert("h1".to_owned(), host);
+        let known = BTreeSet::from(["away", "listed"].map(str::to_owned));
+        assert_eq!(volumes_to_note(&state, known.clone(), false), known);
+        assert_eq!(volumes_to_note(&state, known, true), BTreeSet::from(["listed".to_owned()]));
     }
 
     #[test]
