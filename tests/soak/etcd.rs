@@ -14,11 +14,15 @@ use etcd_proto::etcdserverpb::{
     WatchRequest,
 };
 use etcd_proto::mvccpb::KeyValue;
+use futures::channel::mpsc;
 use futures::{StreamExt as _, stream};
+use tokio::process::Command;
 
 use super::counter::{Observation, Promise, State};
+use super::load::LIMIT;
 use super::protocol::{Protocol, TTL_SECONDS, count_of, in_time, value_of};
 use crate::etcd::harness::{Channel, Endpoint};
+use crate::harness::until;
 
 const COMPACTION_PERIOD: Duration = Duration::from_mins(1);
 /// The revisions that a compaction leaves. No watcher may be as far behind.
@@ -46,6 +50,19 @@ async fn compact(server: Ipv4Addr) -> Result<()> {
         client.channel.kv().compact(CompactionRequest { revision, physical: false }).await?;
     }
     Ok(())
+}
+
+/// Checks that no connection outlasts its client. Those that pile up would count as a leak of the server's memory.
+pub(super) async fn wait_until_disconnected(server: Ipv4Addr) {
+    let address = Endpoint::at(server).0;
+    let is_disconnected = || async {
+        let filter = format!("state established state close-wait src {address}");
+        let listing = Command::new("ss").arg("-Htn").args(filter.split(' ')).output().await;
+        let listing = listing.expect("ss starts");
+        assert!(listing.status.success(), "{listing:?}");
+        listing.stdout.is_empty().then_some(())
+    };
+    until(&format!("{address} has no connection"), LIMIT, is_disconnected).await;
 }
 
 impl Etcd {
@@ -139,7 +156,9 @@ impl Protocol for Etcd {
             ..WatchCreateRequest::default()
         };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let requests = stream::iter([request]).chain(stream::pending());
+        // The requests end when this future is dropped. An endless stream would keep the connection open.
+        let (_sender, later) = mpsc::channel(0);
+        let requests = stream::iter([request]).chain(later);
         let mut responses = client.channel.watch().watch(requests).await?.into_inner();
         loop {
             let response = responses.message().await?.context("the stream has ended")?;

@@ -14,7 +14,7 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::consul::Consul;
-use super::etcd::{Etcd, keep_compacting};
+use super::etcd::{Etcd, keep_compacting, wait_until_disconnected};
 use super::load::{self, Client, LIMIT, Load, Tasks, Totals, WRITERS};
 use super::memory::Series;
 use super::protocol::Protocol;
@@ -98,6 +98,9 @@ async fn run(plan: Plan) {
     tasks.background.shutdown().await;
     let state = soak.cluster.wait_for_same_state(LIMIT).await;
     println!("no write is lost and no event is missed; all replicas have {state}");
+    for server in &soak.load.servers {
+        wait_until_disconnected(*server).await;
+    }
     soak.conclude();
 }
 
