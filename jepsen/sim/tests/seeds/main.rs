@@ -78,3 +78,10 @@ fn a_snapshot_does_not_hide_later_entries() {
     let outcome = run_seed(2265);
     assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
 }
+
+/// In this seed, three of four servers on long links must agree on a candidate.
+#[test]
+fn a_bare_majority_elects_a_leader_in_time() {
+    let outcome = run_seed(1641);
+    assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
+}
