@@ -49,6 +49,12 @@ struct Counts {
     newest: BTreeMap<String, (Index, Instant)>,
 }
 
+impl Counts {
+    fn note_status(&mut self, key: &str, value: &[u8]) {
+        tally(&mut self.running, "status/", (key, value), r#""phase":"running""#);
+    }
+}
+
 impl Traffic {
     pub(super) fn writes(&self) -> usize {
         self.0.lock().writes
@@ -82,16 +88,17 @@ impl Traffic {
                 let Ok(Command::Txn(operations)) = codec::decode(command) else { return };
                 for operation in operations {
                     if let TxnOp::Kv(KvOp { key, verb: KvVerb::Set { value, .. } }) = operation {
-                        tally(
-                            &mut counts.running,
-                            "status/",
-                            (&key, &value),
-                            r#""phase":"running""#,
-                        );
+                        counts.note_status(&key, &value);
                     }
                 }
             }
             (_, Response::Read(read)) => {
+                // After a write without an answer, a host reads its reports and doesn't repeat those that it finds.
+                if let Answer::Kv(entries) = &*read.answer {
+                    for entry in entries {
+                        self.0.lock().note_status(&entry.key, &entry.value);
+                    }
+                }
                 let Answer::KvChanges { written, .. } = &*read.answer else { return };
                 for entry in written {
                     let record = (&*entry.key, &*entry.value);
