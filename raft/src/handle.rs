@@ -158,6 +158,9 @@ impl Raft {
                 let what = format!("node {} is not among the voters", self.inner.options.node);
                 Err(MembershipError::Refused(what))
             }
+            Err(RaftError::APIError(InitializeError::InvalidMembership(error))) => {
+                Err(MembershipError::Refused(error.to_string()))
+            }
             Err(RaftError::Fatal(_)) => Err(MembershipError::Stopped),
         }
     }

@@ -61,9 +61,9 @@
 //!
 //! # Decisions
 //!
-//! - **openraft 0.10 alpha, pinned to one exact version.** Version 0.9 syncs the log once for each
-//!   proposal. The API of 0.10 still changes, so only this crate imports it, and none of its types
-//!   appears in the public API, on disk or on the network.
+//! - **openraft 0.10, pinned to one exact version.** Version 0.9 syncs the log once for each proposal.
+//!   `liveness` depends on details of its timers, so each new version needs a run of the simulation. Only
+//!   this crate imports it, and none of its types appears in the public API, on disk or on the network.
 //! - **The log is our own.** One writer with preallocated segments and one sync for each group of
 //!   writes had 1.6 to 3.6 times the throughput of an embedded database. Votes and entries go
 //!   through the same writer, so that they reach the disk in the order in which they were

@@ -35,14 +35,12 @@ impl LogStore {
     }
 }
 
-/// Makes the log consistent with what the state machine has applied. Returns false if the log ends
-/// before the last applied entry.
+/// Makes the log consistent with what the state machine has applied.
 ///
 /// An entry is committed when a majority has it on disk, and this node may not be part of that
 /// majority. So this node's state machine may store the effect of an entry before this node's log
 /// is synced. A power failure can then remove the entry from the log, although the state machine
-/// still includes its effect. The log then continues after the last applied entry. The caller has
-/// to take a snapshot, because other nodes can't get the missing entries from this log.
+/// still includes its effect. openraft then continues the log after the last applied entry.
 ///
 /// The log may also contain entries of an older term at the indexes of the lost entries. These
 /// older entries were never committed, so this function cuts them off. openraft would treat them as
@@ -54,7 +52,7 @@ impl LogStore {
 /// # Errors
 ///
 /// The log is closed.
-pub(crate) async fn reconcile(wal: &Wal, applied: Option<LogPosition>) -> Result<bool, Fault> {
+pub(crate) async fn reconcile(wal: &Wal, applied: Option<LogPosition>) -> Result<(), Fault> {
     if let Some(LogPosition { term, .. }) = applied
         && wal.vote().map_or(0, |vote| vote.term) < term
     {
@@ -74,8 +72,7 @@ pub(crate) async fn reconcile(wal: &Wal, applied: Option<LogPosition>) -> Result
         let cut = wal.truncate(applied.index).await;
         cut.map_err(|error| Fault(format!("the end of the log could not be cut off: {error}")))?;
     }
-    let (_, last) = wal.ends();
-    Ok(applied.map(|applied| applied.index) <= last.map(|last| last.index))
+    Ok(())
 }
 
 impl RaftLogReader<Types> for LogStore {

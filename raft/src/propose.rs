@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
+use openraft::raft::WriteOption;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -106,7 +107,7 @@ async fn submit(core: Core, batch: Vec<Proposal>) -> u64 {
     }
     failpoint!("propose.submit.before");
     let node = *core.node_id();
-    let mut results = match core.client_write_many(payloads).await {
+    let mut results = match core.client_write_many(payloads, WriteOption::default()).await {
         // The stream ends early when openraft's core stops, and must not be polled after that.
         Ok(results) => results.fuse(),
         Err(fatal) => {

@@ -170,12 +170,10 @@ async fn start_core(
     options: &Options,
     peers: &Peers,
     wal: &Wal,
-    mut adapter: Adapter,
+    adapter: Adapter,
 ) -> Result<Core, Fault> {
     let config = config(options)?;
-    if !log::reconcile(wal, adapter.applied()).await? {
-        adapter.keep_snapshot().await.map_err(|error| Fault(error.to_string()))?;
-    }
+    log::reconcile(wal, adapter.applied()).await?;
     let log = LogStore::new(wal.clone(), options.node);
     let core = Core::new(options.node, Arc::new(config), peers.clone(), log, adapter).await;
     let core = core.map_err(|e| Fault(e.to_string()))?;

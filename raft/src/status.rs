@@ -125,6 +125,6 @@ impl Status {
         let first = sets.next().cloned().unwrap_or_default();
         let settled = sets.fold(first, |all, set| &all & set);
         self.settled_voters = Arc::new(settled);
-        self.learners = Arc::new(membership.learner_ids().collect());
+        self.learners = Arc::new(membership.non_write_voter_ids().collect());
     }
 }

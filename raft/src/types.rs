@@ -2,7 +2,7 @@
 //! conversions between the two.
 //!
 //! Nothing that is stored or sent is encoded from openraft's structs, because these structs change
-//! between openraft's alpha versions.
+//! between openraft's versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -33,7 +33,9 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::Vote<LeaderId>;
-    type Payload = EntryPayload<Payload, NodeId, Arc<Peer>>;
+    type Membership = Membership<NodeId, Arc<Peer>>;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Arc<Peer>>;
+    type Payload = EntryPayload<Payload, Self::Membership>;
     type Entry = DefaultEntryOf<Types>;
     type AsyncRuntime = openraft::TokioRuntime;
     type Responder<T>

@@ -200,7 +200,7 @@ impl Campaign {
             // candidate asks for it, and the logs are compared then.
             let vote = types::vote(VoteRecord { committed: false, ..vote });
             let mut request = VoteRequest::new(vote, own.last.map(types::log_id));
-            request.leadership_transfer = true;
+            request.leadership_transfer_from = Some(types::vote(self.voter.last_vote()));
             if let Err(error) = self.core.vote(request).await {
                 tracing::debug!(%error, "could not take the term of another node");
             }

@@ -164,7 +164,7 @@ impl Heartbeats {
         }
         let vote = types::vote(VoteRecord::for_nobody(term + 1));
         let mut request = VoteRequest::new(vote, self.wal.ends().1.map(types::log_id));
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = self.wal.vote().map(types::vote);
         if let Err(error) = self.core.vote(request).await {
             tracing::debug!(%error, "could not step down");
         }

@@ -90,8 +90,8 @@ impl Voter {
         let Candidate { node, term, .. } = candidate(&request);
         self.contacts.has_resigned(node, term);
         let response = if self.admits(&request) {
-            // With this flag, openraft doesn't apply its own lease, which lasts for minutes.
-            request.leadership_transfer = true;
+            // Given its own vote here, openraft doesn't apply its own lease, which lasts for minutes.
+            request.leadership_transfer_from = self.wal.vote().map(types::vote);
             core.vote(request).await.map_err(|error| error.to_string())?
         } else {
             self.response(false)
@@ -109,7 +109,8 @@ impl Voter {
 
     /// Whether an election may take place, and the candidate has all entries that this node has lost.
     fn admits(&self, request: &VoteRequest<Types>) -> bool {
-        let is_needed = request.leadership_transfer || self.lacks_leader(candidate(request));
+        let is_needed =
+            request.leadership_transfer_from.is_some() || self.lacks_leader(candidate(request));
         is_needed && candidate(request).last >= self.refill.goal()
     }
 
@@ -147,7 +148,7 @@ impl Voter {
         self.pre_vote.withdraw(candidate.node);
     }
 
-    fn last_vote(&self) -> VoteRecord {
+    pub(super) fn last_vote(&self) -> VoteRecord {
         self.wal.vote().unwrap_or(NO_VOTE)
     }
 

@@ -87,7 +87,10 @@ const BODIES: &[fn(&[u8])] = &[
     },
     |body| {
         if let Some(response) = same::<AppendResponseBody>(body) {
-            as_sent(&messages::append_response_body(&messages::append_response(response)), body);
+            let range = messages::AppendRange { previous: None, last: None };
+            if let Ok(result) = range.result(response) {
+                assert_eq!(range.result(range.response_body(&result)).ok(), Some(result));
+            }
         }
     },
     // The body of a request for the read index, and of an answer to a ping.

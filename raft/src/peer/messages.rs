@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use super::frame::malformed;
 use crate::codec;
 use crate::limits::BATCH_ENTRIES;
 use crate::options::NodeId;
-use crate::types::{self, Position, RaftLogEntry, Types};
+use crate::types::{self, LogId, Position, RaftLogEntry, Types};
 use crate::wal::{Kind, LogPosition, Record, VoteRecord};
 
 /// Version of the peer protocol. Both sides of a connection must have the same version.
@@ -263,29 +264,45 @@ fn entry(body: &mut Bytes) -> io::Result<RaftLogEntry> {
     types::entry(Record { kind, term, index, payload }).map_err(malformed)
 }
 
-pub(super) fn append_response_body(response: &AppendEntriesResponse<Types>) -> AppendResponseBody {
-    match response {
-        AppendEntriesResponse::Success => AppendResponseBody::Success,
-        AppendEntriesResponse::PartialSuccess(upto) => {
-            AppendResponseBody::Partial(upto.map(types::position))
-        }
-        AppendEntriesResponse::Conflict => AppendResponseBody::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => {
-            AppendResponseBody::HigherVote(types::vote_record(vote))
-        }
-    }
+/// The entry before those of an append, and its last one. An answer refers to them without naming them.
+#[derive(Clone, Copy)]
+pub(super) struct AppendRange {
+    pub(super) previous: Option<LogId>,
+    pub(super) last: Option<LogId>,
 }
 
-pub(super) fn append_response(body: AppendResponseBody) -> AppendEntriesResponse<Types> {
-    match body {
-        AppendResponseBody::Success => AppendEntriesResponse::Success,
-        AppendResponseBody::Partial(upto) => {
-            AppendEntriesResponse::PartialSuccess(upto.map(types::log_id))
+impl AppendRange {
+    pub(super) fn of(request: &AppendEntriesRequest<Types>) -> AppendRange {
+        let previous = request.prev_log_id;
+        AppendRange {
+            previous,
+            last: request.entries.last().map(|entry| entry.log_id).or(previous),
         }
-        AppendResponseBody::Conflict => AppendEntriesResponse::Conflict,
-        AppendResponseBody::HigherVote(vote) => {
-            AppendEntriesResponse::HigherVote(types::vote(vote))
+    }
+
+    pub(super) fn response_body(self, result: &AppendResult<Types>) -> AppendResponseBody {
+        match result {
+            Ok(accepted) if *accepted == self.last => AppendResponseBody::Success,
+            Ok(accepted) => AppendResponseBody::Partial(accepted.map(types::position)),
+            Err(AppendError::Conflict { .. }) => AppendResponseBody::Conflict,
+            Err(AppendError::HigherVote(vote)) => {
+                AppendResponseBody::HigherVote(types::vote_record(vote))
+            }
         }
+    }
+
+    pub(super) fn result(self, body: AppendResponseBody) -> io::Result<AppendResult<Types>> {
+        Ok(match body {
+            AppendResponseBody::Success => Ok(self.last),
+            AppendResponseBody::Partial(accepted) => Ok(accepted.map(types::log_id)),
+            AppendResponseBody::Conflict => {
+                let Some(log_id) = self.previous else {
+                    return Err(malformed("a conflict before the first entry".to_owned()));
+                };
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            AppendResponseBody::HigherVote(vote) => Err(AppendError::HigherVote(types::vote(vote))),
+        })
     }
 }
 
@@ -293,13 +310,14 @@ pub(super) fn vote_request_body(request: &VoteRequest<Types>) -> VoteRequestBody
     VoteRequestBody {
         vote: types::vote_record(&request.vote),
         last: request.last_log_id.map(types::position),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
 pub(super) fn vote_request(body: &VoteRequestBody) -> VoteRequest<Types> {
     let mut request = VoteRequest::new(types::vote(body.vote), body.last.map(types::log_id));
-    request.leadership_transfer = body.transfer;
+    // The message says only that a leader has asked for the election. The voter fills in which one.
+    request.leadership_transfer_from = body.transfer.then_some(request.vote);
     request
 }
 

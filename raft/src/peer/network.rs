@@ -11,13 +11,13 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::client::{Peers, SendingSnapshot};
 use super::frame::Kind;
-use super::messages::{self, AppendResponseBody, Purpose, TransferResponseBody, VoteResponseBody};
+use super::messages::{self, AppendRange, Purpose, TransferResponseBody, VoteResponseBody};
 use super::replication::{Link, Session};
 use super::snapshot;
 use crate::codec;
@@ -79,14 +79,14 @@ impl Network {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: &RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
+    ) -> Rpc<AppendResult<Types>> {
         self.peers.announce_commit(request.leader_commit.map_or(0, |commit| commit.index));
+        let range = AppendRange::of(&request);
         let mut body = bytes::BytesMut::new();
         messages::put_append(request, &mut body);
         let wait = self.peers.empty_append_wait(self.target).unwrap_or(option.soft_ttl());
         let answer = self.request(Kind::Append, body.freeze(), wait).await?;
-        let body: AppendResponseBody = decode(&answer)?;
-        Ok(messages::append_response(body))
+        range.result(decode(&answer)?).map_err(|error| network_error(&error))
     }
 
     /// Starts a session on the replication connection. Opens the connection if there is none.
@@ -94,10 +94,7 @@ impl Network {
     /// Before the method opens a connection, it waits for the first request. openraft delays this
     /// request after a failure. Without the wait, the node would try to reach a dead peer without
     /// any pause.
-    async fn session<S>(
-        &mut self,
-        mut input: S,
-    ) -> Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>
+    async fn session<S>(&mut self, mut input: S) -> Rpc<BoxStream<'_, Rpc<AppendResult<Types>>>>
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -138,7 +135,7 @@ impl RaftNetworkV2<Types> for Network {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
+    ) -> Rpc<AppendResult<Types>> {
         self.append_alone(rpc, &option).await
     }
 
@@ -146,7 +143,7 @@ impl RaftNetworkV2<Types> for Network {
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<Types>>>>>
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {

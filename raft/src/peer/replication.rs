@@ -19,24 +19,24 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::client::Peers;
 use super::connection::{Connection, send, text, timed_out};
 use super::frame::{self, Frame, Kind};
-use super::messages::{self, AppendResponseBody};
+use super::messages::{self, AppendRange, AppendResponseBody};
 use super::network::network_error;
 use super::pace::{InFlight, Pace};
 use crate::limits::COMMIT_DELAY;
 use crate::options::NodeId;
-use crate::types::{LogId, RaftLogEntry, Types};
+use crate::types::{RaftLogEntry, Types};
 
 /// openraft probes a follower's log with up to this many entries, and takes only one answer for them.
 const PROBE_ENTRIES: usize = 8;
 
-type Item = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Item = Result<AppendResult<Types>, RPCError<Types>>;
 type Append = AppendEntriesRequest<Types>;
 
 /// What outlives the sessions with one follower.
@@ -87,8 +87,7 @@ struct Pending {
     seq: u64,
     /// The term of the leader.
     term: u64,
-    previous: Option<LogId>,
-    last: Option<LogId>,
+    range: AppendRange,
     bytes: usize,
     sent: Instant,
     /// [`Session::acknowledged_bytes`] at that time.
@@ -149,7 +148,7 @@ where
         }
     }
 
-    fn handle(&mut self, event: Event) -> io::Result<Option<StreamAppendResult<Types>>> {
+    fn handle(&mut self, event: Event) -> io::Result<Option<AppendResult<Types>>> {
         match event {
             Event::Input(Some(request)) => self.take(request),
             Event::Input(None) => {
@@ -263,8 +262,7 @@ where
         let pending = Pending {
             seq: connection.take_seq(),
             term: request.vote.leader_id.term,
-            previous: request.prev_log_id,
-            last: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),
+            range: AppendRange::of(&request),
             bytes: request.entries.iter().map(size).sum(),
             sent: Instant::now(),
             acknowledged_before: self.acknowledged_bytes,
@@ -280,7 +278,7 @@ where
     }
 
     /// Handles an answer. Returns `None` for a receipt, and for an answer to an earlier session.
-    fn on_answer(&mut self, frame: &Frame) -> io::Result<Option<StreamAppendResult<Types>>> {
+    fn on_answer(&mut self, frame: &Frame) -> io::Result<Option<AppendResult<Types>>> {
         let front = self.pending.front().map_or(0, |pending| pending.seq);
         if frame.seq < front {
             return Ok(None);
@@ -297,18 +295,10 @@ where
         if !matches!(body, AppendResponseBody::HigherVote(_)) {
             self.peers.contacts().answered(self.target, pending.term);
         }
-        let partial = matches!(&body, AppendResponseBody::Partial(_));
-        let response = messages::append_response(body);
-        if pending.previous.is_none() && response.is_conflict() {
-            return Err(io::Error::other("a conflict before the first entry"));
-        }
-        let result = response.into_stream_result(pending.previous, pending.last);
+        let result = pending.range.result(body)?;
         // If the follower refused a request or accepted only a part of it, the follower will refuse
         // the next requests too.
-        self.ended = match &result {
-            Ok(matched) => partial && *matched != pending.last,
-            Err(_) => true,
-        };
+        self.ended = result != Ok(pending.range.last);
         Ok(Some(result))
     }
 }
@@ -351,7 +341,7 @@ mod tests {
     use crate::peer::Identity;
     use crate::peer::connection::Receipts;
     use crate::peer::connection::tests::pair;
-    use crate::types::{self, Payload};
+    use crate::types::{self, LogId, Payload};
     use crate::wal::VoteRecord;
 
     fn log_id(index: u64) -> LogId {

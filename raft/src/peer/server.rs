@@ -265,10 +265,11 @@ impl Server {
             return Err(DIVERGED.to_owned());
         }
         self.contacts.heard(types::vote_record(&request.vote));
+        let range = messages::AppendRange::of(&request);
         let response = self.core.append_entries(request).await.map_err(text)?;
         self.wal.vote_synced().await;
         failpoint!("append.answer.before");
-        Ok(encoded(&messages::append_response_body(&response)))
+        Ok(encoded(&range.response_body(&response)))
     }
 
     async fn vote(self, body: Bytes) -> Result<Bytes, String> {
