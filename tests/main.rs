@@ -48,6 +48,7 @@ mod failpoints;
 mod guards;
 #[cfg(test)]
 mod harness;
+mod healing;
 #[cfg(test)]
 mod identity;
 #[cfg(test)]

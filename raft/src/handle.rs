@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::barrier::Waiter;
 use crate::error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
+use crate::healing::{DataFolder, Healer, Scrubber, Storage};
 use crate::limits;
 use crate::liveness::{Contacts, Follower, Followers, Timeouts, Voter};
 use crate::machine::{Machine, StateMachine};
@@ -82,7 +83,7 @@ pub struct Admitted {
 /// A running node. Cheap to clone. It runs until [`Raft::stop`].
 #[derive(Clone)]
 pub struct Raft {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 /// The parts of a running node.
@@ -106,6 +107,8 @@ pub(crate) struct Inner {
     pub(crate) contacts: Contacts,
     pub(crate) followers: Followers,
     pub(crate) voter: Arc<Voter>,
+    pub(crate) healer: Arc<Healer>,
+    pub(crate) scrubber: Arc<Scrubber>,
 }
 
 impl Raft {
@@ -118,7 +121,7 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// The folder is in use, the log or a snapshot is damaged (the error names file and offset),
+    /// The folder is in use, a single voter has lost entries (the error names file and offset),
     /// the state machine fails, or the options contradict each other.
     pub async fn start(
         options: Options,
@@ -129,8 +132,31 @@ impl Raft {
         if options.node == 0 {
             return Err(Fault("the number of a node is never 0".to_owned()));
         }
-        let tasks = Tasks::new();
-        let started = start(options, listener, machine, inbound, &tasks).await;
+        let storage =
+            Storage::open(&options, DataFolder::of_node(&options.dir), Ok(machine.position()))
+                .await?;
+        Raft::start_on(storage, options, listener, machine, inbound).await
+    }
+
+    /// Like [`Raft::start`], for an application that has opened the files with the same options, so that those of
+    /// its state machine are healed too.
+    ///
+    /// # Errors
+    ///
+    /// The state machine fails, or the options contradict each other.
+    pub async fn start_on(
+        storage: Storage,
+        options: Options,
+        listener: Listener,
+        machine: impl StateMachine,
+        inbound: Arc<dyn Inbound>,
+    ) -> Result<Raft, Fault> {
+        if options.node == 0 {
+            storage.close().await;
+            return Err(Fault("the number of a node is never 0".to_owned()));
+        }
+        let tasks = storage.tasks.clone();
+        let started = start(storage, options, listener, machine, inbound).await;
         match started {
             Ok(inner) => Ok(Raft { inner: Arc::new(inner) }),
             Err(fault) => {
@@ -165,10 +191,12 @@ impl Raft {
         }
     }
 
-    /// Whether this node has a log or a vote already. Such a node must not be bootstrapped.
+    /// Whether this node has or has had a log or a vote. Such a node must not be bootstrapped.
     pub fn is_bootstrapped(&self) -> bool {
         let (_, last) = self.inner.wal.ends();
-        last.is_some() || self.inner.wal.vote().is_some_and(|vote| vote.term > 0)
+        last.is_some()
+            || self.inner.wal.vote().is_some_and(|vote| vote.term > 0)
+            || self.is_refilling()
     }
 
     /// Appends an entry of at most 66 MiB to the replicated log. Returns the state machine's reply
@@ -338,7 +366,7 @@ impl Raft {
         last.or(purged).map(|entry| (entry.term, entry.index))
     }
 
-    /// Whether this node has lost entries that it had acknowledged, and doesn't have them back yet.
+    /// Whether this node may have lost entries that it had acknowledged, and doesn't have them back yet.
     pub fn is_refilling(&self) -> bool {
         self.inner.voter.is_refilling()
     }
@@ -491,6 +519,7 @@ impl Raft {
             tracing::warn!(%error, "openraft's core did not stop cleanly");
         }
         tasks.stop_tasks().await;
+        self.inner.scrubber.join().await;
         snapshots.close().await;
         wal.stop().await;
         machine.stop().await;

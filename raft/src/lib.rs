@@ -20,6 +20,7 @@
 //! | `machine`, `log`, `types` | what openraft sees: the state machine, the log storage, our types |
 //! | `wal` | the log on disk |
 //! | `snapshot`, `schedule` | snapshots on disk, and when they are taken |
+//! | `healing` | how damaged files are noticed and replaced |
 //! | `peer` | the protocol between nodes |
 //! | `sim` | simulated disks and a simulated network for tests |
 //!
@@ -38,10 +39,9 @@
 //!   that it granted the lease.
 //! - **Slow is not dead.** Heartbeats and read barriers need no disk, a late answer still counts,
 //!   and a transfer fails only if no bytes move.
-//! - **Damage is never repaired by guessing.** When a node starts, it cuts off a torn tail of the
-//!   log, which was never acknowledged. Any other damage is a [`Fault`] that names the file and the
-//!   offset. After a failed write or sync no further write succeeds, and [`Raft::fault`] reports
-//!   the error.
+//! - **One damaged disk loses nothing.** Its node keeps what is whole, gets the rest from the others, and until then
+//!   votes for no candidate that may lack it. After a failed write or sync no further write succeeds, and
+//!   [`Raft::fault`] reports the error.
 //! - **Snapshots do not stop writes.** The state machine's checkpoint is written in the background.
 //!   A node that lags receives the snapshot in chunks with checksums, and installs it only when it
 //!   is complete.
@@ -75,10 +75,13 @@ extern crate support;
 pub mod failpoint;
 
 mod barrier;
+mod damage;
 mod error;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod handle;
+mod healing;
+mod health;
 mod limits;
 mod liveness;
 mod log;
@@ -92,23 +95,29 @@ mod samples;
 mod schedule;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod small_file;
 mod snapshot;
 mod start;
 mod status;
 mod stopwatch;
 #[cfg(test)]
 mod storage_suite;
+mod throttle;
 mod types;
 mod wal;
 
+pub use damage::{Damage, ReadError};
 pub use error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
 pub use handle::{Admitted, Inbound, Raft, TakeStream};
+pub use healing::{DataFolder, Incident, OpenError, Storage, Waiting};
 pub use liveness::{Follower, Timeouts};
-pub use machine::{CheckpointJob, Entry, StateMachine, position_index};
+pub use machine::{CheckpointJob, Entry, ReadBackJob, StateMachine, position_index};
 pub use options::{NodeId, Options, Peer, Sync};
 pub use peer::{Caller, CallerOptions, Encryption, Halves, Listener, ReadHalf, WriteHalf};
 pub use recover::{FolderSummary, Recovery};
+pub use snapshot::CheckpointCheck;
 pub use status::{Leadership, Status};
 pub use stopwatch::{LOG_SYNCS, Stopwatch};
 pub use support::codec;
 pub use support::tasks::{Shutdown, Tasks};
+pub use throttle::Throttle;

@@ -36,6 +36,18 @@ pub(crate) const PREWRITE_BYTES: u64 = MIB as u64 / 2;
 /// record.
 pub(crate) const PREWRITE_MARGIN: u64 = MIB as u64 / 4;
 
+/// The time from a change of the superblock to its sync. After a power cut, it may lack the writes of this time.
+pub(crate) const SUPERBLOCK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Maximum number of damaged files that a node remembers.
+pub(crate) const INCIDENTS_MAX: usize = 8;
+
+/// Minimum pause between two read-backs of a node's files.
+pub(crate) const READ_BACK_PAUSE: Duration = Duration::from_mins(1);
+
+/// The pause is at least this many times as long as the last read-back, which then takes 0.5 % of the time.
+pub(crate) const READ_BACK_PAUSE_FACTOR: u32 = 200;
+
 /// Maximum number of files of old segments that are kept for reuse.
 pub(crate) const SPARES_MAX: usize = 2;
 

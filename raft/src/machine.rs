@@ -18,11 +18,13 @@ use support::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::codec;
+use crate::damage::ReadError;
 use crate::error::{Fault, set_fault};
 use crate::limits::{
     BATCH_BYTES, BATCH_ENTRIES, MACHINE_QUEUE, SNAPSHOT_RETRY_FIRST, SNAPSHOT_RETRY_LONGEST,
 };
 use crate::snapshot::{SnapshotFolder, SnapshotStore};
+use crate::throttle::Throttle;
 use crate::types::{self, LogId, Payload, Position, StoredMembership, Types};
 use crate::wal::LogPosition;
 
@@ -47,6 +49,9 @@ pub struct Entry {
 /// Writes a checkpoint into the given folder, which the job has to create. Returns the `position`
 /// that was stored with this state, or no bytes if nothing was ever applied.
 pub type CheckpointJob = Box<dyn FnOnce(&Path) -> Result<Bytes, Fault> + Send>;
+
+/// Reads the files of a running state machine as its next start would.
+pub type ReadBackJob = Box<dyn FnOnce(&Throttle) -> Result<(), ReadError> + Send>;
 
 /// The replicated state machine. It has a thread of its own, on which its methods are called one at
 /// a time.
@@ -82,6 +87,20 @@ pub trait StateMachine: Send + 'static {
     ///
     /// A [`Fault`] stops the node.
     fn restore(&mut self, dir: &Path, position: Bytes) -> Result<(), Fault>;
+
+    /// Returns a job that checks the state's own files. It runs on another thread while `apply` goes on.
+    fn read_back(&mut self) -> ReadBackJob {
+        Box::new(|_| Ok(()))
+    }
+
+    /// Writes the state's files anew from memory, so that they share nothing with the old ones.
+    ///
+    /// # Errors
+    ///
+    /// After a [`Fault`], the node goes on with the old files.
+    fn rewrite(&mut self) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 const ENDED: &str = "the thread of the state machine has ended";
@@ -94,6 +113,8 @@ enum Command {
     Apply { entries: Vec<Entry>, position: Bytes, reply: Reply<Vec<Bytes>> },
     Checkpoint { reply: Reply<CheckpointJob> },
     Restore { dir: PathBuf, position: Bytes, reply: Reply<()> },
+    ReadBack { reply: Reply<ReadBackJob> },
+    Rewrite { reply: Reply<Result<(), Fault>> },
     Stop,
 }
 
@@ -119,6 +140,10 @@ impl Machine {
     pub(crate) async fn stop(&self) {
         // An error means that the thread has ended already.
         if self.commands.send(Command::Stop).await.is_err() {}
+    }
+
+    pub(crate) async fn read_back(&self) -> io::Result<ReadBackJob> {
+        self.ask(|reply| Command::ReadBack { reply }).await
     }
 
     /// Sends a command to the thread and waits for the result.
@@ -151,6 +176,8 @@ async fn run(mut machine: impl StateMachine, mut queue: mpsc::Receiver<Command>)
             Command::Restore { dir, position, reply } => {
                 reply.send(machine.restore(&dir, position)).is_ok()
             }
+            Command::ReadBack { reply } => reply.send(Ok(machine.read_back())).is_ok(),
+            Command::Rewrite { reply } => reply.send(Ok(machine.rewrite())).is_ok(),
             Command::Stop => return,
         };
         if !delivered {
@@ -351,11 +378,18 @@ impl RaftStateMachine<Types> for Adapter {
 
 /// Builds one snapshot.
 pub(crate) struct Builder {
-    machine: Machine,
-    snapshots: Arc<SnapshotStore>,
+    pub(crate) machine: Machine,
+    pub(crate) snapshots: Arc<SnapshotStore>,
 }
 
 impl Builder {
+    /// Replaces the state's files and the snapshot, which may share files, by what the state machine has in memory.
+    pub(crate) async fn rebuild(&self) -> Result<(), Fault> {
+        let stopped = |error: io::Error| Fault(error.to_string());
+        self.machine.ask(|reply| Command::Rewrite { reply }).await.map_err(stopped)??;
+        self.build().await.map_err(stopped)?.map(drop)
+    }
+
     /// Tries once to build a snapshot. The outer error stops the node; the inner error concerns
     /// only this snapshot.
     async fn build(&self) -> io::Result<Result<Arc<SnapshotFolder>, Fault>> {
@@ -378,6 +412,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 Ok(built) => return snapshot(built),
                 Err(fault) => tracing::warn!(%fault, retry_in = ?pause, "snapshot failed"),
             }
+            self.snapshots.suspected.notify_one();
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(SNAPSHOT_RETRY_LONGEST);
         }

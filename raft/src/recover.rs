@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use openraft::StorageHelper;
@@ -23,23 +23,24 @@ use tokio::sync::watch;
 
 use crate::codec;
 use crate::error::Fault;
+use crate::healing::{DataFolder, Storage};
 use crate::limits::{BATCH_BYTES, RECOVERY_ENTRIES, RECOVERY_TERMS};
 use crate::log::{self, LogStore};
 use crate::machine::{Adapter, Machine, StateMachine};
 use crate::options::{NodeId, Options, Peer};
 use crate::snapshot::SnapshotStore;
-use crate::start::open_log;
 use crate::types::{self, MembershipRecord, Position, StoredMembership};
-use crate::wal::{Kind, LogPosition, VoteRecord, Wal};
+use crate::wal::{Kind, LogPosition, SuperblockFile, VoteRecord, Wal};
 
 /// The folder of a stopped node. It is locked until [`Recovery::close`], so that no node can start
 /// in it.
 pub struct Recovery {
-    dir: PathBuf,
+    folder: DataFolder,
     tasks: Tasks,
     wal: Wal,
     snapshots: Arc<SnapshotStore>,
     fault: watch::Sender<Option<String>>,
+    superblock: Arc<SuperblockFile>,
 }
 
 /// A summary of what a node's folder contains. An index is 0 if there is no such entry.
@@ -69,32 +70,27 @@ struct Found {
 }
 
 impl Recovery {
-    /// Opens and locks `dir`, the folder that the node uses as [`Options::dir`]. Cuts off a torn
-    /// tail of the log, as every start of a node does. This function must be called within a tokio
+    /// Opens and locks `dir`, the folder that the node uses as [`Options::dir`]. Repairs the
+    /// files, as every start of a node does. This function must be called within a tokio
     /// runtime.
     ///
     /// # Errors
     ///
-    /// A running node uses the folder, there is no log in it, or the log or a snapshot is damaged.
+    /// A running node uses the folder, there is no log in it, or a single voter has lost entries.
     pub async fn open(dir: &Path) -> Result<Recovery, Fault> {
         let log = dir.join("log");
         if !log.is_dir() {
             return Err(Fault::at(&log, "no server has kept its log here"));
         }
-        let fault = watch::Sender::new(None);
-        let tasks = Tasks::new();
-        let wal = open_log(&Options::new(0, "", dir), &tasks, fault.clone()).await?;
-        match SnapshotStore::open(&dir.join("snapshots")) {
-            Ok(snapshots) => {
-                let (dir, snapshots) = (dir.to_owned(), Arc::new(snapshots));
-                Ok(Recovery { dir, tasks, wal, snapshots, fault })
-            }
-            Err(fault) => {
-                wal.stop().await;
-                tasks.join_threads().await;
-                Err(fault)
-            }
-        }
+        Ok(Recovery::of(
+            Storage::open(&Options::new(0, "", dir), DataFolder::of_node(dir), Ok(None)).await?,
+        ))
+    }
+
+    /// Like [`Recovery::open`], for files that are open already.
+    pub fn of(storage: Storage) -> Recovery {
+        let Storage { folder, tasks, fault, wal, snapshots, superblock, .. } = storage;
+        Recovery { folder, tasks, wal, snapshots, fault, superblock }
     }
 
     /// A summary of the folder; `position` is what the state machine has stored.
@@ -159,7 +155,7 @@ impl Recovery {
         let ends = [in_log, snapshot.applied, own.applied];
         let (Some(last), vote) = (ends.into_iter().flatten().max(), self.wal.vote()) else {
             let what = "nothing was ever written: this node never belonged to a cluster";
-            return Err(Fault::at(&self.dir, what));
+            return Err(Fault::at(&self.folder.raft, what));
         };
         let committed = [self.wal.committed(), snapshot.applied, own.applied];
         let committed = committed.into_iter().flatten().max();
@@ -238,7 +234,9 @@ impl Recovery {
         adapter.keep_snapshot().await.map_err(failed)?;
         failpoint!("recovery.purge.before", Fault);
         self.wal.set_committed(Some(to));
-        self.wal.purge(to).await.map_err(failed)
+        self.wal.purge(to).await.map_err(failed)?;
+        self.folder.end_loss().map_err(failed)?;
+        self.superblock.store(|content| content.loss = None).map_err(failed)
     }
 }
 

@@ -7,47 +7,44 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
-use support::tasks::{Tasks, blocking};
+use support::tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::barrier;
 use crate::error::{Fault, set_fault};
 use crate::handle::{Inbound, Inner};
+use crate::healing::{Healer, Scrubber, Storage};
 use crate::limits;
 use crate::liveness::{Campaign, Contacts, Followers, Heartbeats, Refill, Voter};
 use crate::log::{self, LogStore};
-use crate::machine::{Adapter, Machine, StateMachine};
+use crate::machine::{Adapter, Builder, Machine, StateMachine};
 use crate::options::Options;
-use crate::peer::{Agents, Identity, Listener, Peers, Server};
+use crate::peer::{Agents, Identity, Listener, Networks, Peers, Server};
 use crate::propose;
 use crate::read_index::ReadIndex;
 use crate::schedule::Schedule;
-use crate::snapshot::SnapshotStore;
 use crate::status::{Configurations, Leadership, Status};
 use crate::types::{Core, Position};
-use crate::wal::{Wal, WalOptions};
+use crate::wal::Wal;
 
 /// openraft's own limits for the answers to heartbeats and votes, and its lease. They are so long that
 /// they never decide anything: see `liveness`.
 const OPENRAFT_HEARTBEAT: Duration = Duration::from_mins(1);
 const OPENRAFT_ELECTION: (Duration, Duration) = (Duration::from_mins(2), Duration::from_mins(3));
 
-/// Reads the log, applies the entries that are known to be committed, then serves peers.
+/// Applies the entries that are known to be committed, then serves peers.
 pub(crate) async fn start(
+    storage: Storage,
     options: Options,
     listener: Listener,
     machine: impl StateMachine,
     inbound: Arc<dyn Inbound>,
-    tasks: &Tasks,
 ) -> Result<Inner, Fault> {
-    let fault = watch::Sender::new(None);
+    let Storage { folder, ref tasks, fault, wal, snapshots, superblock, history } = storage;
     let node = options.node;
     let position = machine.position();
-    tracing::info!(node, dir = %options.dir.display(), "starting raft: reading the log");
-    let wal = open_log(&options, tasks, fault.clone()).await?;
     let (purged, last) = wal.ends();
     tracing::info!(node, ?purged, ?last, vote = ?wal.vote(), "read the log");
-    let snapshots = Arc::new(SnapshotStore::open(&options.dir.join("snapshots"))?);
     failpoint!("start.core.before", Fault);
     #[cfg(feature = "sim")]
     let machine = crate::sim::Witnessed::new(node, machine);
@@ -57,12 +54,8 @@ pub(crate) async fn start(
     let adapter = Adapter::new(machine.clone(), Arc::clone(&snapshots), position, progress);
     let contacts = Contacts::new(&options, wal.clone());
     let peers = Peers::new(Identity::of(&options), contacts.clone(), tasks.clone());
-    let started = async {
-        let adapter = adapter?;
-        let refill = Refill::open(&options.dir, wal.clone(), applied.clone(), tasks)?;
-        Ok((start_core(&options, &peers, &wal, adapter).await?, refill))
-    };
-    let (core, refill) = match started.await {
+    let networks = Networks { peers: peers.clone(), snapshots: Arc::clone(&snapshots) };
+    let core = match async { start_core(&options, networks, &wal, adapter?).await }.await {
         Ok(started) => started,
         Err(fault) => return Err(stop_parts((machine, wal), tasks, fault).await),
     };
@@ -72,9 +65,25 @@ pub(crate) async fn start(
     tasks.spawn_until_shutdown(propose::run(core.clone(), peers.clone(), contacts.clone(), queue));
     let (status, leadership) = follow_metrics(&core, &peers, &contacts, tasks, fault.clone());
     let reads = ReadIndex::new(node, core.clone(), wal.clone(), peers.clone());
+    let refill = Refill::new(superblock.get().loss, wal.clone(), applied.clone());
+    let voter = Arc::new(Voter::new(node, wal.clone(), contacts.clone(), refill));
+    let healer = Arc::new(Healer {
+        core: core.clone(),
+        wal: wal.clone(),
+        peers: peers.clone(),
+        contacts: contacts.clone(),
+        voter: Arc::clone(&voter),
+        folder,
+        superblock,
+        history,
+        waiting: parking_lot::Mutex::default(),
+    });
+    let builder = Builder { machine: machine.clone(), snapshots: Arc::clone(&snapshots) };
     let inner = Inner {
+        scrubber: start_healing(&healer, builder, tasks, fault.clone()),
+        healer,
         barriers: barrier::start(reads.clone(), status.clone(), leadership.clone(), tasks),
-        voter: Arc::new(Voter::new(node, wal.clone(), contacts.clone(), refill)),
+        voter,
         followers: Followers::new(contacts.clone()),
         options,
         core,
@@ -96,6 +105,42 @@ pub(crate) async fn start(
     Ok(inner)
 }
 
+/// Starts the tasks that find and heal damage. If one of them can't write, or any task panics, the node has a fault.
+fn start_healing(
+    healer: &Arc<Healer>,
+    builder: Builder,
+    tasks: &Tasks,
+    fault: watch::Sender<Option<String>>,
+) -> Arc<Scrubber> {
+    let scrubber = Arc::new(Scrubber {
+        wal: healer.wal.clone(),
+        builder,
+        superblock: Arc::clone(&healer.superblock),
+        history: Arc::clone(&healer.history),
+        fault: fault.clone(),
+        shutdown: tasks.shutdown(),
+        turn: tokio::sync::Mutex::default(),
+        threads: Arc::default(),
+    });
+    let running = Arc::clone(&scrubber);
+    tasks.spawn_until_shutdown(async move { running.run().await });
+    let running = Arc::clone(healer);
+    tasks.spawn_until_shutdown(async move { running.record_members().await });
+
+    let healer = Arc::clone(healer);
+    let all = tasks.clone();
+    tasks.spawn_until_shutdown(async move {
+        let what = tokio::select! {
+            biased;
+            Err(error) = healer.run() => error.to_string(),
+            error = Arc::clone(&healer.superblock).keep_synced() => error.to_string(),
+            () = all.failed() => "a task of Raft panicked; standard error shows where".to_owned(),
+        };
+        set_fault(&fault, what);
+    });
+    scrubber
+}
+
 /// Starts the tasks that decide when to send heartbeats, to hold elections and to take snapshots.
 fn start_timers(inner: &Inner) {
     let Inner { core, wal, peers, contacts, followers, tasks, .. } = inner;
@@ -105,6 +150,7 @@ fn start_timers(inner: &Inner) {
         peers: peers.clone(),
         contacts: contacts.clone(),
         followers: followers.clone(),
+        voter: Arc::clone(&inner.voter),
     };
     tasks.spawn_until_shutdown(heartbeats.run(inner.leadership.clone()));
     let campaign = Campaign {
@@ -147,35 +193,17 @@ async fn stop_parts((machine, wal): (Machine, Wal), tasks: &Tasks, fault: Fault)
     fault
 }
 
-/// Opens the log in the folder of the options. Another thread reads the log, because a long log
-/// takes time.
-pub(crate) async fn open_log(
-    options: &Options,
-    tasks: &Tasks,
-    fault: watch::Sender<Option<String>>,
-) -> Result<Wal, Fault> {
-    let wal = WalOptions {
-        dir: options.dir.join("log"),
-        segment_bytes: options.segment_bytes,
-        cache_bytes: options.cache_bytes,
-        sync: options.sync,
-    };
-    let tasks = tasks.clone();
-    let opened = blocking(move || Wal::open(wal, &tasks, fault)).await;
-    opened.map_err(|e| Fault(format!("the log could not be read: {e}")))?
-}
-
 /// Makes the log consistent with the state machine, then starts openraft's core.
 async fn start_core(
     options: &Options,
-    peers: &Peers,
+    networks: Networks,
     wal: &Wal,
     adapter: Adapter,
 ) -> Result<Core, Fault> {
     let config = config(options)?;
     log::reconcile(wal, adapter.applied()).await?;
     let log = LogStore::new(wal.clone(), options.node);
-    let core = Core::new(options.node, Arc::new(config), peers.clone(), log, adapter).await;
+    let core = Core::new(options.node, Arc::new(config), networks, log, adapter).await;
     let core = core.map_err(|e| Fault(e.to_string()))?;
     // Wait for the first change of the metrics. Before this change, the metrics show a node without
     // members, vote and log. The wait also ends when the core stops.

@@ -14,7 +14,7 @@ use crate::error::Fault;
 use crate::log::LogStore;
 use crate::machine::{Adapter, CheckpointJob, Entry, Machine, StateMachine};
 use crate::options::Sync;
-use crate::snapshot::SnapshotStore;
+use crate::snapshot::Snapshots;
 use crate::types::Types;
 use crate::wal::{Wal, WalOptions};
 
@@ -64,9 +64,12 @@ impl StoreBuilder<Types, LogStore, Adapter, TempDir> for Builder {
             segment_bytes: 4096,
             cache_bytes: self.cache_bytes,
             sync: Sync::Always,
+            superblock: None,
         };
         let wal = Wal::open(options, &tasks, fault.clone()).unwrap();
-        let snapshots = Arc::new(SnapshotStore::open(&dir.path().join("snapshots")).unwrap());
+        let snapshots = Arc::new(
+            Snapshots::find(&dir.path().join("snapshots"), None, None).unwrap().into_store(None),
+        );
         let machine = Machine::start(EmptyMachine::default(), &tasks, fault).unwrap();
         let progress = watch::Sender::new(crate::types::Position::default());
         let adapter = Adapter::new(machine, snapshots, None, progress).unwrap();

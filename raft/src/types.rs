@@ -96,6 +96,31 @@ impl MembershipRecord {
     }
 }
 
+/// A membership, and the entry that has set it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Members {
+    pub(crate) at: Option<LogPosition>,
+    pub(crate) record: MembershipRecord,
+}
+
+impl Members {
+    pub(crate) fn of(stored: &StoredMembership) -> Members {
+        Members {
+            at: stored.log_id().map(position),
+            record: MembershipRecord::of(stored.membership()),
+        }
+    }
+
+    pub(crate) fn newer(self, other: Members) -> Members {
+        if other.at > self.at { other } else { self }
+    }
+
+    /// The voters besides `node`.
+    pub(crate) fn other_voters(&self, node: NodeId) -> BTreeSet<NodeId> {
+        self.record.configs.iter().flatten().copied().filter(|voter| *voter != node).collect()
+    }
+}
+
 /// The position up to which a state machine has applied the log, and the membership there. The
 /// state machine stores this together with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +138,10 @@ impl Position {
             membership_at: membership.log_id().map(position),
             membership: MembershipRecord::of(membership.membership()),
         }
+    }
+
+    pub(crate) fn members(&self) -> Members {
+        Members { at: self.membership_at, record: self.membership.clone() }
     }
 
     pub(crate) fn into_parts(self) -> Result<(Option<LogId>, StoredMembership), String> {

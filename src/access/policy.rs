@@ -138,6 +138,8 @@ pub fn decide(caller: Caller<'_>, request: &Request, facts: &dyn Facts) -> Decis
         | Request::Health
         | Request::Conditions
         | Request::Digest
+        | Request::Findings
+        | Request::Verify
         | Request::Forward(_)
         | Request::Datacenters => Ok(()),
     }

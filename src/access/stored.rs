@@ -89,7 +89,8 @@ impl Saved {
     /// Replaces the file. A crash leaves the old one or the new one.
     pub(super) fn write(&self, data_dir: &Path) -> io::Result<()> {
         let path = data_dir.join(IDENTITY_FILE);
-        AtomicFile::new(&path).private().write(serde_json::to_vec_pretty(self)?)
+        AtomicFile::new(&path).private().write(serde_json::to_vec_pretty(self)?)?;
+        base::spare::update(&path)
     }
 
     /// The certificates of the authority and of the host; `None` until the host is a member. What is not

@@ -9,7 +9,7 @@ use client::Secret;
 use serde::{Deserialize, Serialize};
 
 /// The file in the data folder.
-pub(super) const FILE: &str = "acl.json";
+pub const FILE: &str = "acl.json";
 
 /// What an agent has a token for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,6 +73,7 @@ impl Saved {
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        AtomicFile::new(path).private().write(serde_json::to_vec(self)?)
+        AtomicFile::new(path).private().write(serde_json::to_vec(self)?)?;
+        base::spare::update(path)
     }
 }

@@ -53,6 +53,7 @@ mod table;
 mod tests;
 mod trust;
 
+pub use agent_tokens::FILE as AGENT_TOKENS_FILE;
 pub use agent_tokens::{AgentToken, AgentTokens};
 pub use callers::{Seen, Sighting};
 pub use check::{Facts, check, is_hosts_own};

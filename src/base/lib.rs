@@ -32,6 +32,7 @@ pub mod seal;
 #[cfg(target_os = "linux")]
 pub mod sockets;
 pub mod space;
+pub mod spare;
 pub mod telemetry;
 pub mod terminal;
 pub mod time;

@@ -23,4 +23,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// See [`Client::supports`](super::Client::supports).
     fn supports(&self, feature: Feature) -> bool;
+
+    /// Whether the server that gets a request knows those of [`Feature::Healing`].
+    fn has_findings(&self) -> bool {
+        self.supports(Feature::Healing)
+    }
 }

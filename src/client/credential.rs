@@ -62,6 +62,8 @@ impl Request {
             | Self::Status
             | Self::Conditions
             | Self::Digest
+            | Self::Findings
+            | Self::Verify
             | Self::Enrol(_)
             | Self::Post(..)
             | Self::Posts(_)

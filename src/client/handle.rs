@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use base::codec;
 use base::model::{
-    Answer, Command, Consistency, Feature, Index, Query, Read, ReadOptions, ServerConditions,
-    ServerHealth, Session, SessionId, Unavailable, Written,
+    Answer, Command, Consistency, DataFindings, Feature, Index, Query, Read, ReadOptions,
+    ServerConditions, ServerHealth, Session, SessionId, Unavailable, Verification, Written,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -396,6 +396,39 @@ impl Client {
         {
             Response::Conditions(conditions) => Ok(conditions),
             Response::Health(servers) => Ok(ServerConditions::from_health(&servers)),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// What is or was wrong with the data of this datacenter's servers. This needs no token and no leader. During an
+    /// upgrade from a release without [`Feature::Healing`], only servers know that.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if no server answers.
+    pub async fn data_findings(&self) -> Result<DataFindings, Unavailable> {
+        if !self.backend.has_findings() {
+            return Ok(DataFindings::default());
+        }
+        match self.backend.send(Request::Findings).await? {
+            Response::Findings(findings) => Ok(findings),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Compares the replicas of this datacenter, has their files read back, and begins to heal what is wrong.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] if there is no leader, or if it is of an earlier release.
+    pub async fn verify(&self) -> Result<Verification, Unavailable> {
+        if !self.backend.has_findings() {
+            return Err(Unavailable::NotApplied(
+                "a server runs an earlier version; upgrade it first".to_owned(),
+            ));
+        }
+        match self.backend.send(Request::Verify).await? {
+            Response::Verified(verification) => Ok(*verification),
             other => Err(other.unexpected()),
         }
     }

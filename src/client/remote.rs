@@ -283,6 +283,9 @@ impl<T: Transport> Backend for Remote<T> {
 /// The request as it is sent to the next server, and the timeout for its answer. A blocking read
 /// waits on that server only until `deadline`.
 fn attempt(request: &Request, deadline: Instant) -> (Request, Duration) {
+    if matches!(request, Request::Verify) {
+        return (Request::Verify, limits::VERIFY_TIME_MAX);
+    }
     let (mut attempt, mut limit) = (request.clone(), limits::AGENT_CALL_MAX);
     let options = match &mut attempt {
         Request::Read(_, options)

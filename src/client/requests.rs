@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::model::{
-    Consistency, Index, Query, Read, ReadOptions, Server, ServerConditions, ServerHealth, Session,
-    SessionId, Unavailable, Written,
+    Consistency, DataFindings, Index, Query, Read, ReadOptions, Server, ServerConditions,
+    ServerHealth, Session, SessionId, Unavailable, Verification, Written,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,11 @@ pub enum Request {
     /// Asks for the conditions of all servers. Needs [`Feature::SlowServers`](base::model::Feature::SlowServers).
     /// Answer: [`Response::Conditions`].
     Conditions,
+    /// Asks what is or was wrong with the servers' data. This and the next one need
+    /// [`Feature::Healing`](base::model::Feature::Healing). Answer: [`Response::Findings`].
+    Findings,
+    /// Checks the data of all servers at once. Answer: [`Response::Verified`].
+    Verify,
 }
 
 impl Request {
@@ -89,6 +94,7 @@ impl Request {
             Self::Forward(forwarded) => forwarded.call.is_repeatable(),
             Self::Write(_)
             | Self::Holder(_)
+            | Self::Verify
             | Self::RemoveServer(_)
             | Self::Transfer(_)
             | Self::As(
@@ -106,6 +112,7 @@ impl Request {
             | Self::Health
             | Self::Conditions
             | Self::Digest
+            | Self::Findings
             | Self::Enrol(_)
             | Self::Post(..)
             | Self::Posts(_)
@@ -159,6 +166,10 @@ pub enum Response {
     Executed(Box<Executed>),
     /// The conditions of all servers.
     Conditions(ServerConditions),
+    /// What the servers have found.
+    Findings(DataFindings),
+    /// The result of checking all servers.
+    Verified(Box<Verification>),
 }
 
 impl Response {
@@ -256,6 +267,8 @@ mod tests {
             Request::Datacenters,
             Request::Holder(Bytes::new()),
             Request::Conditions,
+            Request::Findings,
+            Request::Verify,
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

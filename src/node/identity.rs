@@ -18,13 +18,14 @@ use base::reach::REACH_TAG;
 use base::time;
 use config::Config;
 use overlay::{NETWORKS_TAG, PROBING_FORMAT};
+use server::replica::DataFolder;
 use uuid::Uuid;
 
 use super::NodeError;
 use super::local::LocalNode;
 
 /// The file of the node id in the data folder. Consul uses the same name.
-const NODE_ID_FILE: &str = "node-id";
+pub(super) const NODE_ID_FILE: &str = "node-id";
 
 /// The file of this server's id in Raft.
 pub(super) const RAFT_ID_FILE: &str = "raft-id";
@@ -62,7 +63,11 @@ pub(super) fn raft_id(node_id: Uuid, dir: &Path) -> Result<u64, NodeError> {
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let of_node = node_id.as_u64_pair().0;
-            let id = if has_log(dir) { of_node } else { time::random() }.max(1);
+            let id = if dir.join(LOG_DIR).exists() {
+                DataFolder::new(dir).node().unwrap_or(of_node).max(1)
+            } else {
+                time::random().max(1)
+            };
             let stored = store(&path, &id.to_string());
             stored.map(|()| id).map_err(|error| NodeError::file(path, &error))
         }
@@ -70,9 +75,9 @@ pub(super) fn raft_id(node_id: Uuid, dir: &Path) -> Result<u64, NodeError> {
     }
 }
 
-/// Whether `dir` holds a Raft log. Only a server with a log can have voted.
+/// Whether `dir` holds a Raft log, or has lost one. Only such a server can have voted.
 pub fn has_log(dir: &Path) -> bool {
-    dir.join(LOG_DIR).exists()
+    dir.join(LOG_DIR).exists() || DataFolder::new(dir).node().is_some()
 }
 
 /// The path of the file that holds the last generation.
@@ -120,7 +125,8 @@ pub(super) fn stored_id(dir: &Path) -> Result<Option<Uuid>, NodeError> {
 
 /// Replaces a file that has one line.
 pub fn store(path: &Path, text: &str) -> std::io::Result<()> {
-    AtomicFile::new(path).write(format!("{text}\n"))
+    AtomicFile::new(path).write(format!("{text}\n"))?;
+    base::spare::update(path)
 }
 
 /// This node as it announces itself to the other members.

@@ -11,7 +11,7 @@ use config::Config;
 use super::NodeError;
 
 /// The keyring file in the data folder. Consul uses the same name.
-const FILE: &str = "serf/local.keyring";
+pub(super) const FILE: &str = "serf/local.keyring";
 
 /// Checks the configured key. The errors are Consul's.
 pub(super) fn validate(config: &Config) -> Result<(), NodeError> {

@@ -31,6 +31,7 @@ mod etcd_report;
 mod exposure;
 pub mod failpoint;
 mod gauges;
+pub mod healing;
 pub mod identity;
 mod kept_ports;
 mod keyring;

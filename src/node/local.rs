@@ -67,6 +67,10 @@ impl LocalNode {
         super::certificates::warn_of_missing(&config, &own);
         certificates.use_identity(&own);
         let raft_id = if config.server { identity::raft_id(id, data_dir)? } else { 0 };
+        if config.server && !config.dev {
+            // This gives the new files their spare copies.
+            super::healing::mend_own_files(data_dir)?;
+        }
         let generation = identity::generation(data_dir);
         let data_dir = data_dir.to_owned();
         Ok(Self {

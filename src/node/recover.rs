@@ -22,6 +22,7 @@ pub async fn recover(options: &RecoverOptions) -> Result<RecoveryReport, NodeErr
         )
     })?;
     let _lock = FolderLock::take(dir)?;
+    super::healing::refuse_lost_writes(dir).await?;
     replica::recover(options, &id.to_string()).await.map_err(|error| match error {
         RecoverError::Options(why) => NodeError::Config(why),
         RecoverError::Disk(error) => NodeError::Replica(error),

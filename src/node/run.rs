@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::Write as _;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use super::reload::Reloading;
 use super::serve::Afterwards;
 use super::signals::Signals;
 use super::start::Node;
-use super::{NodeError, identity, keyring, options, secure, systemd};
+use super::{NodeError, healing, identity, keyring, options, secure, systemd};
 
 /// How long a start may go on after a signal to stop. A node that has started by then stops in the usual order.
 const START_GRACE: Duration = Duration::from_secs(3);
@@ -46,6 +47,7 @@ pub fn validate(config: &Config) -> Result<(), String> {
 /// error.
 pub fn run(mut config: Config, args: &[String]) -> ExitCode {
     let is_configured_server = config.server;
+    let mended = config.data_dir.as_deref().map_or(Ok(()), mend_if_server);
     secure::apply_role(&mut config);
     let logs = LogOptions {
         level: config.log_level.clone(),
@@ -66,6 +68,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
     let data_dir = config.data_dir.clone();
     let ran = init_logs(&logs)
         .map_err(|error| NodeError::Config(error.to_string()))
+        .and_then(|logs| mended.map(|()| logs))
         .and_then(|logs| Ok((logs, runtimes(config.server).map_err(NodeError::Runtime)?)))
         .and_then(|((logs, monitor), (main, raft))| {
             // Raft's runtime is dropped after the main one has finished its work.
@@ -75,7 +78,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
         })
         .and_then(|afterwards| match afterwards {
             Afterwards::Exit => Ok(()),
-            Afterwards::StartAgain => Err(secure::start_again()),
+            Afterwards::StartAgain(why) => Err(healing::start_again(why)),
         });
     match ran {
         Ok(()) => ExitCode::SUCCESS,
@@ -93,11 +96,21 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
     }
 }
 
+/// This comes first, because one of those files has the node's role.
+fn mend_if_server(dir: &Path) -> Result<(), NodeError> {
+    if !identity::has_log(dir) {
+        return Ok(());
+    }
+    let _lock = FolderLock::take(dir)?;
+    healing::mend_own_files(dir)
+}
+
 /// Creates the main runtime and, on a server, one with a single thread for Raft.
 ///
 /// Raft's tasks are short and wake each other, which costs least on one thread. This thread runs
 /// nothing else, so a long answer of the HTTP API or the DNS server does not delay heartbeats.
 pub fn runtimes(server: bool) -> std::io::Result<(Runtime, Option<Runtime>)> {
+    healing::end_at_panic_of_raft();
     let raft =
         || Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build();
     Ok((Runtime::new()?, server.then(raft).transpose()?))

@@ -4,9 +4,7 @@
 //! certificate and overrules the option `server`, and the process starts again.
 
 use std::io::ErrorKind;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use access::{Identity, Options, Problem, TlsOptions, stored_role};
@@ -17,7 +15,7 @@ use client::Role;
 use config::Config;
 use uuid::Uuid;
 
-use super::{NodeError, identity, systemd};
+use super::{NodeError, identity};
 
 const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 
@@ -90,7 +88,10 @@ pub(super) fn delete_old_replica(data_dir: &Path) -> Result<(), NodeError> {
     if !stored_role(data_dir).is_some_and(|it| it.was_server && it.role == Role::Agent) {
         return Ok(());
     }
-    for name in ["raft", "state", identity::RAFT_ID_FILE, controller::alerts::ALERTS_FILE] {
+    for name in server::replica::DataFolder::NAMES
+        .into_iter()
+        .chain([identity::RAFT_ID_FILE, controller::alerts::ALERTS_FILE])
+    {
         let path = data_dir.join(name);
         let removed = if path.is_dir() {
             std::fs::remove_dir_all(&path)
@@ -104,16 +105,4 @@ pub(super) fn delete_old_replica(data_dir: &Path) -> Result<(), NodeError> {
         }
     }
     Ok(())
-}
-
-/// Starts this process again, after the node has stopped. systemd does that itself after the returned
-/// error, and passes on the ports that it keeps open.
-pub(super) fn start_again() -> NodeError {
-    let why = "this host has a new role, which needs a restart";
-    if systemd::is_watched() {
-        return NodeError::Fault(why.to_owned());
-    }
-    let error = std::env::current_exe()
-        .map_or_else(|error| error, |it| Command::new(it).args(std::env::args_os().skip(1)).exec());
-    NodeError::Fault(format!("{why}: {error}"))
 }

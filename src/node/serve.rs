@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use base::limits::LEAVE_GRACE;
 use http_api::LeaveRequest;
+use server::replica::Replica;
 
+use super::healing::HEALS_DAMAGE;
 use super::reload::Reloading;
 use super::signals::{Received, Signals};
 use super::start::Node;
@@ -26,7 +28,8 @@ const CORE_STOP_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Afterwards {
     Exit,
-    StartAgain,
+    /// The text says why.
+    StartAgain(&'static str),
 }
 
 /// Why the node stops.
@@ -67,11 +70,14 @@ impl Node {
             }
             End::Signal(_) => (self.leave_on_terminate, None, Ok(Afterwards::Exit)),
             End::Leave(request) => (true, Some(request), Ok(Afterwards::Exit)),
-            End::NewRole => (false, None, Ok(Afterwards::StartAgain)),
+            End::NewRole => (false, None, Ok(Afterwards::StartAgain("this host has a new role"))),
+            End::Failed(_) if self.core.role.replica().is_some_and(Replica::heals_by_restart) => {
+                (false, None, Ok(Afterwards::StartAgain(HEALS_DAMAGE)))
+            }
             End::Failed(error) => (false, None, Err(error)),
         };
         // A service manager would kill a process that starts again by itself after this report.
-        if systemd::is_watched() || !matches!(outcome, Ok(Afterwards::StartAgain)) {
+        if systemd::is_watched() || !matches!(outcome, Ok(Afterwards::StartAgain(_))) {
             systemd::report_stopping();
         }
         // No reload will be carried out from now on. Dropping the requests answers their callers.

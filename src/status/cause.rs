@@ -29,6 +29,8 @@ pub enum Cause {
     TwoVoters,
     /// The cluster survives less than its servers promise.
     Server(ServerProblem),
+    /// The data of a server is damaged.
+    Data(base::model::DataFinding),
     /// The catalog can't be read.
     ServicesUnreadable { why: String },
     /// The problems of the networks can't be read.
@@ -115,6 +117,7 @@ impl fmt::Display for Cause {
                 if *is_server { "server" } else { "host" }
             ),
             Self::Host { name, text } => write!(f, "host {name}: {text}"),
+            Self::Data(finding) => finding.fmt(f),
             Self::Link(problem) => problem.fmt(f),
             Self::Server(problem) => problem.fmt(f),
             Self::EtcdQuota { text, largest } => write!(f, "{text}{}", prefixes(largest)),

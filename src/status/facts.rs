@@ -97,6 +97,7 @@ impl Report {
             "Hosts": names(self.members.iter().filter(|member| member.is_alive()).collect()),
             "Services": self.services,
             "Problems": problems,
+            "Healings": self.healings(),
             "SlowServers": self.slow_servers(),
             "Backups": self.backups,
             "Etcd": self.etcd,

@@ -6,6 +6,7 @@
 mod agent_texts;
 mod answers;
 mod cause;
+mod damage;
 mod datacenters;
 mod etcd;
 mod facts;

@@ -87,6 +87,7 @@ impl Report {
                 return problems;
             }
         }
+        problems.extend(self.problems_of_data());
         problems.extend(self.problems_of_cluster());
         problems.extend(reported_warnings(&self.of_certificates));
         problems.extend(self.open_ports().map(warning));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use base::model::ServerConditions;
+use base::model::{DataFinding, ServerConditions};
 use fleet_types::Summary;
 use fleet_types::outcome::LastDeployment;
 use serde::de::DeserializeOwned;
@@ -58,6 +58,8 @@ pub struct Report {
     pub(crate) peers: Vec<Peer>,
     /// The servers as their leader sees them.
     pub(crate) conditions: Result<ServerConditions, ServerProblem>,
+    /// What the servers have found in their data.
+    pub(crate) damage: Result<Vec<DataFinding>, ServerProblem>,
     /// A sentence about each agent that this one has refused.
     pub(crate) refused: Vec<String>,
     /// The agent's certificates that expire soon, or can't be read.
@@ -111,7 +113,7 @@ impl Report {
             checks.retain(|check| !check.is_of_balancer());
             anyhow::Ok((services.len(), checks, api.json("catalog/nodes", stale).await?))
         };
-        let catalog = catalog.await;
+        let (catalog, damage) = tokio::join!(catalog, super::damage::read(api));
         let unreadable = catalog.as_ref().err().map(|error| format!("{error:#}"));
         let (services, checks, nodes) = catalog.unwrap_or_default();
         let leader: String = leader.unwrap_or_default();
@@ -141,6 +143,7 @@ impl Report {
         Ok(Self {
             conditions: servers::read(api, !leader.is_empty()).await,
             openness: Openness::of(&agent),
+            damage,
             of_networks,
             of_projects,
             deployments,

@@ -17,13 +17,15 @@ use requests::REQUESTS;
 pub(crate) use table::{Endpoint, SECTIONS, State, Tier};
 
 /// Routes that Consul does not have.
-const OWN_ROUTES: [&str; 6] = [
+const OWN_ROUTES: [&str; 8] = [
     "/metrics",
     "/ui/",
+    "/v1/internal/damage",
     "/v1/internal/datacenters",
     "/v1/internal/restore",
     "/v1/internal/servers",
     "/v1/internal/state",
+    "/v1/internal/verify",
 ];
 /// The routes of the networks. Consul doesn't have them either, but they have requests.
 const NETWORK_ROUTES: [&str; 5] = [

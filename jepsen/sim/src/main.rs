@@ -11,10 +11,12 @@
 mod batch;
 mod check;
 mod clients;
+mod damage;
 mod elections;
 mod etcd;
 mod execute;
 mod fleet;
+mod healing;
 mod nemesis;
 mod plan;
 mod planted;

@@ -11,6 +11,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::damage::{Harm, is_damage_seed};
 use crate::etcd::is_etcd_seed;
 use crate::plan::{Fault, Plan, SlowMachines};
 use crate::server::{Crash, Server};
@@ -35,6 +36,8 @@ pub(crate) struct Nemesis {
     repairs: Vec<(Instant, Repair)>,
     /// The operator requests that are still waiting for a response.
     operators: JoinSet<()>,
+    /// The servers whose files were damaged, in that order.
+    pub(crate) damaged: Vec<u64>,
     /// How often each kind of fault was injected.
     pub(crate) counts: BTreeMap<String, u64>,
 }
@@ -54,6 +57,7 @@ impl Nemesis {
             server.has_version = crate::fleet::is_scheduler_seed(plan.seed)
                 || is_etcd_seed(plan.seed)
                 || is_zookeeper_seed(plan.seed)
+                || is_damage_seed(plan.seed)
                 || plan.slow.is_some();
             (number, server)
         };
@@ -65,6 +69,7 @@ impl Nemesis {
             servers: (1..=all).map(server).collect(),
             repairs: Vec::new(),
             operators: JoinSet::new(),
+            damaged: Vec::new(),
             counts: BTreeMap::new(),
         }
     }
@@ -232,10 +237,77 @@ impl Nemesis {
                     self.repairs.push((at, Repair::Disk(*number)));
                 }
             }
+            Fault::Damage => self.damage(target).await?,
             Fault::Transfer | Fault::Remove => self.spawn_operator_request(fault, target),
             Fault::IsolateLeaderAndRestart => self.isolate_leader_and_restart().await?,
         }
         Ok(())
+    }
+
+    /// Damages a file of one server, if the last damaged one has healed.
+    async fn damage(&mut self, target: u64) -> Result<(), String> {
+        if !self.may_damage(target) {
+            return Ok(());
+        }
+
+        // Let the last writes reach only a bare majority, and then take all of it away.
+        let mut witnesses = Vec::new();
+        if self.rng.random_range(0..2) == 0 {
+            witnesses = self.keep_bare_majority(target).await;
+        }
+        if !self.may_damage(target) {
+            return Ok(());
+        }
+
+        let harm = Harm::random(&mut self.rng);
+        let keeps_cache = harm.may_leave_no_trace() || self.rng.random_range(0..3) == 0;
+        let kept = self.rng.random_range(0..=1000);
+        self.stop(target, Crash::Power(if keeps_cache { 1000 } else { 0 }), kept).await;
+        for number in witnesses {
+            self.crash_and_schedule_restart(number, Crash::Kill).await;
+        }
+
+        let path = harm.strike(&self.servers[&target].dir, &mut self.rng);
+        let path = path.map_err(|error| format!("server {target} can't be damaged: {error}"))?;
+        tracing::info!(?harm, ?path, "damaged a file");
+        *self.counts.entry("damaged_files".to_owned()).or_default() += 1;
+        self.damaged.push(target);
+        self.start(target).await
+    }
+
+    /// Restarts a server without a key in its state.
+    pub(crate) async fn lose_key(&mut self, number: u64, key: &str) -> Result<(), String> {
+        self.kill(number).await;
+        server::store::lose_rows(&self.servers[&number].dir, key);
+        *self.counts.entry("odd_replicas".to_owned()).or_default() += 1;
+        self.damaged.push(number);
+        self.start(number).await
+    }
+
+    fn may_damage(&self, target: u64) -> bool {
+        let Some((replica, _)) = self.servers[&target].replica() else { return false };
+        let voters = replica.status().servers.iter().filter(|server| server.voter).count();
+        let has_healed = self.damaged.last().is_none_or(|last| {
+            self.servers[last].replica().is_some_and(|(replica, _)| {
+                !replica.is_refilling() && replica.consensus().leader.is_some()
+            })
+        });
+        voters >= 3 && has_healed
+    }
+
+    /// For a while, cuts off as many servers as the leader and `target` can spare. Returns the rest without `target`.
+    async fn keep_bare_majority(&mut self, target: u64) -> Vec<u64> {
+        let mut running = self.shared.running_servers();
+        running
+            .sort_by_key(|(number, (replica, _))| (*number != target, !replica.status().is_leader));
+        let mut majority: Vec<u64> = running.into_iter().map(|(number, _)| number).collect();
+        let lagging = majority.split_off(majority.len().min(self.servers.len() / 2 + 1));
+
+        let cuts = majority.iter().flat_map(|from| lagging.iter().map(|to| (*from, *to)));
+        self.world.net.set_cuts(cuts.collect());
+        tokio::time::sleep(Duration::from_millis(self.rng.random_range(100..1_000))).await;
+        self.repairs.push((base::time::now(), Repair::Cuts));
+        majority.split_off(1)
     }
 
     /// Cuts one follower off from the leader, so that it wants to become leader. Then it isolates

@@ -78,6 +78,9 @@ pub(crate) enum Fault {
     IsolateLeaderAndRestart,
     /// One disk hangs for a while, or all do.
     Stall,
+    /// A server crashes, and one of its files is damaged. Often another server has missed the last writes, and
+    /// the leader dies too.
+    Damage,
 }
 
 /// The kind of operations that clients perform.
@@ -146,6 +149,9 @@ impl Plan {
                 [rng.random_range(0..3)],
             rate: [2, 5, 10, 100][rng.random_range(0..4)] * 125_000,
         });
+        if crate::damage::is_damage_seed(seed) {
+            plan.faults.extend([Fault::Damage; 2]);
+        }
         plan
     }
 }

@@ -13,7 +13,7 @@ use crate::clients::Client;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
 use crate::shared::SharedState;
-use crate::{check, elections, etcd, fleet, slow, zookeeper};
+use crate::{check, elections, etcd, fleet, healing, slow, zookeeper};
 
 /// The result of one seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -149,6 +149,15 @@ async fn run_scenario(
     nemesis.wait_for_operators().await?;
     // The clients continue for a moment, so that the healed cluster gets some load too.
     tokio::time::sleep(Duration::from_secs(2)).await;
+    if let Some(finding) = healing::verify(shared)
+        .await
+        .unwrap_or_default()
+        .found
+        .iter()
+        .find(|finding| finding.file == "state")
+    {
+        return Err(format!("the replicas differ: {finding}"));
+    }
     shared.stop_clients();
     while let Some(ended) = clients.join_next().await {
         ended.map_err(|error| format!("a client failed: {error}"))?;
@@ -167,8 +176,11 @@ async fn run_scenario(
     if zookeeper::is_zookeeper_seed(plan.seed) {
         zookeeper::final_checks(world, shared).await?;
     }
+    healing::check_findings(shared, nemesis).await?;
     if let Some(machines) = plan.slow {
         Box::pin(slow::check(world, machines, shared, nemesis)).await?;
+    } else if healing::has_odd_replica(plan.seed) {
+        Box::pin(healing::check_odd_replica(shared, nemesis)).await?;
     }
     match world.witness.broken().first() {
         Some(first) => Err(first.clone()),

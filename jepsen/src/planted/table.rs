@@ -345,6 +345,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "two clusters mix their backups",
         expected: &[Layer::Unit],
     },
+    Bug {
+        number: "B47",
+        description: "the end of the log is not compared with the superblock",
+        files: "raft/src/wal/recover.rs",
+        symptom: "after the loss of one file, an acknowledged write is lost",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B48",
+        description: "a repair forgets which entries it has dropped",
+        files: "raft/src/healing/repair.rs",
+        symptom: "a server that lags is elected, and an acknowledged write is lost",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B49",
+        description: "any majority that answers settles a doubt",
+        files: "raft/src/healing/settle.rs",
+        symptom: "a write that only a stopped server still has is lost",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

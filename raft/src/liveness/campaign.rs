@@ -9,18 +9,19 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{VoteRequest, VoteResponse};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::contacts::{Contacts, is_only_voter};
 use super::pre_vote::Candidate;
 use super::voter::Voter;
 use crate::options::NodeId;
-use crate::peer::Peers;
-use crate::types::{self, Core, Types};
+use crate::peer::{Inquiry, LogReport, Peers};
+use crate::types::{self, Core, Members, Types};
 use crate::wal::VoteRecord;
 
 /// The task that starts elections.
@@ -34,6 +35,39 @@ pub(crate) struct Campaign {
 impl Campaign {
     /// Runs until the node stops.
     pub(crate) async fn run(self) {
+        tokio::join!(self.look_for_leader(), self.hold_elections());
+    }
+
+    /// Asks all voters after a start. If none of them leads, it is pointless to wait for a heartbeat.
+    async fn look_for_leader(&self) {
+        let members = Members::of(&self.contacts.membership());
+        let asked = join_all(
+            members.other_voters(self.node()).into_iter().map(|node| self.report_of(node)),
+        );
+        let Ok(reports) = timeout(self.contacts.timeouts().first_heartbeat(), asked).await else {
+            return;
+        };
+
+        // With a later membership, there may be a leader that this node doesn't know.
+        let has_no_leader = |report: &LogReport| {
+            !report.is_leader
+                && report.members.as_ref().is_some_and(|theirs| theirs.at <= members.at)
+        };
+        if reports.iter().all(has_no_leader) {
+            self.voter.all_have_answered(reports.iter().filter_map(|report| report.last).max());
+        }
+    }
+
+    async fn report_of(&self, node: NodeId) -> LogReport {
+        loop {
+            if let Some(report) = self.peers.inquire(node, Inquiry::default()).await {
+                return report;
+            }
+            sleep(self.contacts.timeouts().heartbeat / 2).await;
+        }
+    }
+
+    async fn hold_elections(&self) {
         // The number of elections that this node has started since it last had a leader.
         let mut attempts = 0;
         let mut last_contact = None;
@@ -123,6 +157,7 @@ impl Campaign {
         !matches!(metrics.state, ServerState::Leader | ServerState::Shutdown)
             && (voters.any(is_own) || committed_voters.any(is_own))
             && self.voter.can_lead()
+            && !self.contacts.stands_back()
     }
 
     /// Asks the voters again and again, until a majority would vote for this node. Returns false if

@@ -43,6 +43,10 @@ struct State {
     /// The nodes to which the last ping could not be sent, and how often that has happened in a row while
     /// their heartbeats arrived.
     failed_pings: BTreeMap<NodeId, u32>,
+    /// The last two failures of the replication to each node that was answering at that time.
+    failed_replications: BTreeMap<NodeId, [Option<Instant>; 2]>,
+    /// Until this time, this node leaves elections to the others.
+    stands_back_until: Option<Instant>,
     /// The longest of the round trips to voters.
     round_trip: Duration,
     /// The term in which this node leads.
@@ -106,6 +110,7 @@ impl Contacts {
             let members = metrics.membership_config.membership();
             state.round_trips.retain(|node, _| members.get_node(node).is_some());
             state.failed_pings.retain(|node, _| members.get_node(node).is_some());
+            state.failed_replications.retain(|node, _| members.get_node(node).is_some());
             state.support.answered.retain(|node, _| members.get_node(node).is_some());
             state.find_round_trip();
             state.find_majority(self.0.node);
@@ -114,7 +119,7 @@ impl Contacts {
     }
 
     /// The newest membership.
-    pub(super) fn membership(&self) -> Arc<StoredMembership> {
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.0.state.lock().membership)
     }
 
@@ -134,6 +139,45 @@ impl Contacts {
         });
         let failures = state.failed_pings.entry(node).or_default();
         *failures = if is_heard { failures.saturating_add(1) } else { 0 };
+    }
+
+    /// Records that a connection for entries to `node` has failed or fallen silent.
+    pub(crate) fn replication_failed(&self, node: NodeId) {
+        let silence_max = self.timeouts().answer;
+        let mut state = self.0.state.lock();
+        if state.support.answered.get(&node).is_some_and(|at| at.elapsed() < silence_max) {
+            let failures = state.failed_replications.entry(node).or_default();
+            *failures = [failures[1], Some(Instant::now())];
+        } else {
+            // An outage of the node or of the whole link explains the failure.
+            state.failed_replications.remove(&node);
+        }
+    }
+
+    /// Whether the replication to `node` has failed repeatedly after `since`, while its heartbeats passed.
+    pub(super) fn is_replication_failing(&self, node: NodeId, since: Instant) -> bool {
+        self.0
+            .state
+            .lock()
+            .failed_replications
+            .get(&node)
+            .is_some_and(|[older, _]| *older > Some(since))
+    }
+
+    /// Leaves the next few elections to the others.
+    pub(super) fn stand_back(&self) {
+        let timeouts = self.timeouts();
+        let time = (timeouts.election.1 + timeouts.handover()) * 4;
+        self.0.state.lock().stands_back_until = Some(Instant::now() + time);
+    }
+
+    pub(super) fn stands_back(&self) -> bool {
+        self.0.state.lock().stands_back_until > Some(Instant::now())
+    }
+
+    /// Whether this node is the leader of `term`, with or without a majority.
+    pub(super) fn leads_in(&self, term: u64) -> bool {
+        self.0.state.lock().leading == Some(term)
     }
 
     /// To which nodes this follower can connect.

@@ -68,8 +68,8 @@ impl Followers {
         self.records.lock().iter().map(describe).collect()
     }
 
-    /// The other voters that are not silent.
-    pub(super) fn answering_voters(&self) -> Vec<Other> {
+    /// The other voters that are not silent. Nothing was committed after `last_commit`.
+    pub(super) fn answering_voters(&self, last_commit: Instant) -> Vec<Other> {
         let mut answering = self.contacts.silences();
         let silence_max = self.contacts.timeouts().answer;
         answering.retain(|_, silence| *silence < silence_max);
@@ -77,7 +77,20 @@ impl Followers {
         let records = self.records.lock();
         let describe = |node| {
             let Record { follower, reach, matched, .. } = *records.get(&node)?;
-            Some(Other { node, matched: matched?.index, sync: follower.sync, reach })
+            let progress =
+                follower.advanced.map_or(last_commit, |advanced| advanced.max(last_commit));
+            let is_blocked = self.contacts.is_replication_failing(node, progress);
+            // Without a common entry, nothing shows that the node could lead.
+            if matched.is_none() && !is_blocked {
+                return None;
+            }
+            Some(Other {
+                node,
+                matched: matched.map_or(0, |last| last.index),
+                sync: follower.sync,
+                reach,
+                is_blocked,
+            })
         };
         membership
             .voter_ids()

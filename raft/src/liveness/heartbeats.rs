@@ -2,12 +2,12 @@
 //! connections for an election open, and finds out whether a silent leader's process has ended.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
@@ -15,10 +15,11 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use super::contacts::Contacts;
 use super::followers::Followers;
 use super::handover::{self, Own, Reason};
+use super::voter::Voter;
 use crate::options::NodeId;
 use crate::peer::{Heartbeat, Peers, Pong};
 use crate::status::Leadership;
-use crate::types::{self, Core, Metrics};
+use crate::types::{Core, LogId, Metrics};
 use crate::wal::{VoteRecord, Wal};
 
 /// What needs no hurry is done once in this many heartbeats.
@@ -31,6 +32,7 @@ pub(crate) struct Heartbeats {
     pub(crate) peers: Peers,
     pub(crate) contacts: Contacts,
     pub(crate) followers: Followers,
+    pub(crate) voter: Arc<Voter>,
 }
 
 impl Heartbeats {
@@ -63,7 +65,7 @@ impl Heartbeats {
         let mut answers = FuturesUnordered::new();
         let mut has_appended = false;
         let mut given_up = None;
-        let mut applying = Applying { index: None, since: Instant::now() };
+        let mut pauses = Pauses::new();
         loop {
             // Both branches are cancel safe: the requests stay in `answers`.
             tokio::select! {
@@ -81,8 +83,8 @@ impl Heartbeats {
                         let heartbeat = Heartbeat { vote, is_leading, acknowledged };
                         (node, self.peers.heartbeat(node, &heartbeat).await)
                     }));
-                    let apply_pause = applying.pause(&self.core.metrics().borrow_watched());
-                    self.hand_over_if_needed(term, apply_pause).await;
+                    pauses.observe(&self.core.metrics().borrow_watched());
+                    self.hand_over_if_needed(term, &pauses).await;
                     if self.contacts.is_given_up(term) {
                         self.step_down_if_late(term, *given_up.get_or_insert_with(Instant::now)).await;
                     }
@@ -104,7 +106,7 @@ impl Heartbeats {
             let server = membership.membership().get_node(&node).map(|peer| peer.name.as_str());
             tracing::warn!(
                 server,
-                "a server has lost entries that it had stored, as if its disk was set back; sending them again"
+                "a server has lost entries that it had stored, as if its disk was set back or damaged; sending them again"
             );
         }
         let is_informed = answer.vote.term == term
@@ -138,14 +140,18 @@ impl Heartbeats {
         core_answered.lock().elapsed() < timeouts.heartbeat * SELDOM + timeouts.election.0 * 2
     }
 
-    async fn hand_over_if_needed(&self, term: u64, apply_pause: Duration) {
+    async fn hand_over_if_needed(&self, term: u64, pauses: &Pauses) {
         let trigger = self.core.trigger();
         let asked = if self.contacts.is_given_up(term) {
             // This only affects a leader that has removed itself. No later leader would call it.
             trigger.refresh_server_state(None, None).await
-        } else if let Some((successor, reason)) = self.successor(apply_pause) {
+        } else if let Some((successor, reason)) = self.successor(pauses) {
             tracing::warn!(sync = ?self.wal.sync_time(), "{reason}; handing over");
             self.contacts.give_up(term);
+            if reason == Reason::Stuck {
+                // With the longest log, this node would win the next election too.
+                self.contacts.stand_back();
+            }
             trigger.transfer_leader(successor).await
         } else {
             Ok(())
@@ -159,22 +165,20 @@ impl Heartbeats {
     /// so that it can be elected again.
     async fn step_down_if_late(&self, term: u64, given_up: Instant) {
         let timeouts = self.contacts.timeouts();
-        if given_up.elapsed() < timeouts.handover() + timeouts.election.1 {
-            return;
-        }
-        let vote = types::vote(VoteRecord::for_nobody(term + 1));
-        let mut request = VoteRequest::new(vote, self.wal.ends().1.map(types::log_id));
-        request.leadership_transfer_from = self.wal.vote().map(types::vote);
-        if let Err(error) = self.core.vote(request).await {
-            tracing::debug!(%error, "could not step down");
+        if given_up.elapsed() >= timeouts.handover() + timeouts.election.1 {
+            self.voter.take_term(&self.core, term + 1).await;
         }
     }
 
-    fn successor(&self, apply_pause: Duration) -> Option<(NodeId, Reason)> {
-        let own =
-            Own { is_congested: self.wal.is_congested(), sync: self.wal.sync_time(), apply_pause };
+    fn successor(&self, pauses: &Pauses) -> Option<(NodeId, Reason)> {
+        let own = Own {
+            is_congested: self.wal.is_congested(),
+            sync: self.wal.sync_time(),
+            apply_pause: pauses.apply.since.elapsed(),
+            commit_pause: pauses.commit.since.elapsed(),
+        };
         let voters = self.contacts.membership().voter_ids().count();
-        handover::successor(own, &self.followers.answering_voters(), voters)
+        handover::successor(own, &self.followers.answering_voters(pauses.commit.since), voters)
     }
 
     async fn follow(&self, leader: Option<NodeId>) {
@@ -222,18 +226,34 @@ impl Heartbeats {
     }
 }
 
-/// The last applied entry, and since when the next one waits.
-struct Applying {
-    index: Option<u64>,
+/// Since when the next entry waits to be committed, and to be applied.
+struct Pauses {
+    commit: Pause,
+    apply: Pause,
+}
+
+#[derive(Clone, Copy)]
+struct Pause {
+    last: Option<LogId>,
     since: Instant,
 }
 
-impl Applying {
-    fn pause(&mut self, metrics: &Metrics) -> Duration {
-        let index = metrics.last_applied.map(|applied| applied.index);
-        if index != self.index || metrics.last_applied >= metrics.local_committed {
-            *self = Applying { index, since: Instant::now() };
+impl Pauses {
+    fn new() -> Pauses {
+        let none = Pause { last: None, since: Instant::now() };
+        Pauses { commit: none, apply: none }
+    }
+
+    fn observe(&mut self, metrics: &Metrics) {
+        self.commit.observe(metrics.local_committed, metrics.last_log_index);
+        self.apply.observe(metrics.last_applied, metrics.local_committed.map(|last| last.index));
+    }
+}
+
+impl Pause {
+    fn observe(&mut self, last: Option<LogId>, goal: Option<u64>) {
+        if last != self.last || last.map(|last| last.index) >= goal {
+            *self = Pause { last, since: Instant::now() };
         }
-        self.since.elapsed()
     }
 }

@@ -12,7 +12,7 @@
 //! | `handover` | decides when a leader that is alive should give way |
 //! | `campaign` | collects pre-votes after a silence, and starts an election |
 //! | `voter`, `pre_vote` | answers candidates |
-//! | `refill` | remembers that this node has lost entries that it had acknowledged |
+//! | `refill` | remembers that this node may have lost entries that it had acknowledged |
 //!
 //! Only `refill` concerns safety. A mistake in the other modules can cause a needless election or
 //! delay a needed one, but openraft still decides every vote.

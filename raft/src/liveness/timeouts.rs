@@ -58,7 +58,7 @@ impl Timeouts {
     }
 
     /// How long a leader may need to connect to a node that has just started, and to send it a heartbeat.
-    pub(super) fn first_heartbeat(&self) -> Duration {
+    pub(crate) fn first_heartbeat(&self) -> Duration {
         self.answer + self.round_trip * 5
     }
 

@@ -3,15 +3,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::raft::{VoteRequest, VoteResponse};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::contacts::{Contacts, is_only_voter};
 use super::pre_vote::{Candidate, PreVote};
 use super::refill::Refill;
 use crate::options::NodeId;
-use crate::peer::{Heartbeat, HeartbeatAnswer};
-use crate::types::{self, Core, Types};
-use crate::wal::{LogPosition, VoteRecord, Wal};
+use crate::peer::{Heartbeat, HeartbeatAnswer, Inquiry, LogReport};
+use crate::types::{self, Core, Members, Types};
+use crate::wal::{LogPosition, Loss, VoteRecord, Wal};
 
 /// The vote of a node that has never voted.
 const NO_VOTE: VoteRecord = VoteRecord::for_nobody(0);
@@ -21,11 +22,13 @@ pub(crate) struct Voter {
     node: NodeId,
     wal: Wal,
     contacts: Contacts,
-    refill: Refill,
+    pub(crate) refill: Refill,
     pre_vote: PreVote,
     started: Instant,
     /// Whether a heartbeat has shown since the start what this node had acknowledged.
     is_log_checked: AtomicBool,
+    /// The longest log of the voters, once all have answered after the start that they don't lead.
+    longest_log: Mutex<Option<LogPosition>>,
 }
 
 impl Voter {
@@ -38,19 +41,66 @@ impl Voter {
             pre_vote: PreVote::new(node),
             started: Instant::now(),
             is_log_checked: AtomicBool::new(false),
+            longest_log: Mutex::new(None),
         }
     }
 
-    /// Whether this node lacks entries that it has once acknowledged.
+    /// Whether this node may lack entries that it has once acknowledged.
     pub(crate) fn is_refilling(&self) -> bool {
         self.refill.goal().is_some()
+    }
+
+    /// Whether this node doesn't know its last vote, and so could follow a leader that it has helped to replace.
+    pub(crate) fn lacks_vote(&self) -> bool {
+        self.refill.pending().is_some_and(Loss::lacks_vote)
+    }
+
+    /// Tells another node about this node's log.
+    pub(crate) async fn report(&self, core: &Core, inquiry: Inquiry) -> LogReport {
+        if inquiry.is_loss_accepted && self.is_refilling() {
+            self.refill.is_accepted.store(true, Ordering::Relaxed);
+        }
+        if let Some(term) = inquiry.fence
+            && self.contacts.working_leader().is_none()
+        {
+            self.take_term(core, term.saturating_add(1)).await;
+        }
+
+        let term = self.last_vote().term;
+        let report = LogReport {
+            term,
+            last: self.refill.last(),
+            is_leader: self.contacts.leads_in(term),
+            loss: self.refill.pending(),
+            members: Some(Members::of(&self.contacts.membership())),
+        };
+        self.wal.vote_synced().await;
+        report
+    }
+
+    /// Moves on to `term` without supporting a candidate in it. Returns whether this node has reached that term.
+    pub(crate) async fn take_term(&self, core: &Core, term: u64) -> bool {
+        if self.last_vote().term < term {
+            let vote = types::vote(VoteRecord::for_nobody(term));
+            let mut request = VoteRequest::new(vote, self.refill.last().map(types::log_id));
+            request.leadership_transfer_from = self.wal.vote().map(types::vote);
+            if let Err(error) = core.vote(request).await {
+                tracing::debug!(%error, "could not take a later term");
+            }
+        }
+        self.last_vote().term >= term
+    }
+
+    /// Ends the wait for a first heartbeat for each candidate whose log is this long.
+    pub(super) fn all_have_answered(&self, longest_log: Option<LogPosition>) {
+        *self.longest_log.lock() = longest_log;
     }
 
     /// Answers from memory.
     pub(crate) fn heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatAnswer {
         let vote = self.last_vote();
         if heartbeat.vote.term >= vote.term {
-            self.refill.expect(heartbeat.acknowledged);
+            self.refill.expect(heartbeat);
             self.is_log_checked.store(true, Ordering::Relaxed);
             if heartbeat.is_leading {
                 self.contacts.heard(heartbeat.vote);
@@ -60,7 +110,7 @@ impl Voter {
             vote,
             committed: self.wal.committed(),
             sync: self.wal.sync_time(),
-            is_refilling: self.is_refilling(),
+            is_refilling: self.refill.pending().is_some_and(|loss| !loss.is_only_torn()),
             reach: self.contacts.reach(heartbeat.vote.node),
         }
     }
@@ -124,6 +174,7 @@ impl Voter {
         candidate.last.is_some_and(|last| last.index > 0)
             && !self.is_log_checked.load(Ordering::Relaxed)
             && self.started.elapsed() < self.contacts.timeouts().first_heartbeat()
+            && self.longest_log.lock().is_none_or(|longest| candidate.last < Some(longest))
             && !is_only_voter(&self.contacts.membership(), self.node)
     }
 

@@ -17,7 +17,10 @@ use tokio::time::Instant;
 use super::connection::{ConnectLimit, Connection};
 use super::control::{self, ControlOptions, Request};
 use super::frame::Kind;
-use super::messages::{self, Heartbeat, Hello, PROTOCOL, Pong, Purpose};
+use super::messages::{
+    self, Heartbeat, Hello, Inquiry, LogReport, PROTOCOL, Pong, Purpose, VoteRequestBody,
+    VoteResponseBody,
+};
 use crate::codec;
 use crate::error::CallError;
 use crate::limits::{
@@ -361,6 +364,24 @@ impl Peers {
         let body = codec::to_bytes(&messages::vote_request_body(request));
         let answer = self.request(node, Kind::PreVote, body, PING_WAIT_MAX).await.ok()?;
         Some(messages::vote_response(&messages::decode(&answer).ok()?))
+    }
+
+    /// Asks `node` about its log. `None` if it does not answer.
+    pub(crate) async fn inquire(&self, node: NodeId, inquiry: Inquiry) -> Option<LogReport> {
+        let body = codec::to_bytes(&(VoteRequestBody::HOPELESS, inquiry));
+        match self.request(node, Kind::PreVote, body, PING_WAIT_MAX).await {
+            Ok(answer) => return messages::decode(&answer).ok(),
+            Err(CallError::NotSent(_)) => return None,
+            Err(CallError::Unknown(_)) => {}
+        }
+
+        // Only a node of an earlier release answers this.
+        let body = codec::to_bytes(&VoteRequestBody::HOPELESS);
+        let answer = self.request(node, Kind::PreVote, body, PING_WAIT_MAX).await.ok()?;
+        let VoteResponseBody { vote, last, .. } = messages::decode(&answer).ok()?;
+        let is_leader =
+            vote.committed && vote.node == node && self.contacts().working_leader() == Some(node);
+        Some(LogReport { term: vote.term, last, is_leader, loss: None, members: None })
     }
 
     /// The queue of the control connection to a node. Starts the task for the connection if there

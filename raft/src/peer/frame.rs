@@ -36,7 +36,7 @@ pub(super) enum Kind {
     Append = 2,
     /// Requests a vote.
     Vote = 3,
-    /// Asks whether the node would vote for the sender.
+    /// Asks whether the node would vote for the sender. With an `Inquiry`, it asks about the node's log.
     PreVote = 4,
     /// Makes the node start an election at once.
     Transfer = 5,

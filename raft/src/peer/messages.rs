@@ -22,8 +22,8 @@ use super::frame::malformed;
 use crate::codec;
 use crate::limits::BATCH_ENTRIES;
 use crate::options::NodeId;
-use crate::types::{self, LogId, Position, RaftLogEntry, Types};
-use crate::wal::{Kind, LogPosition, Record, VoteRecord};
+use crate::types::{self, LogId, Members, Position, RaftLogEntry, Types};
+use crate::wal::{Kind, LogPosition, Loss, Record, VoteRecord};
 
 /// Version of the peer protocol. Both sides of a connection must have the same version.
 pub(super) const PROTOCOL: u16 = 1;
@@ -125,19 +125,48 @@ impl Pong {
 }
 
 /// A request for a vote or a pre-vote.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VoteRequestBody {
     vote: VoteRecord,
     last: Option<LogPosition>,
     transfer: bool,
 }
 
+impl VoteRequestBody {
+    /// A request that every node refuses, with its vote and the end of its log.
+    pub(super) const HOPELESS: VoteRequestBody =
+        VoteRequestBody { vote: VoteRecord::for_nobody(0), last: None, transfer: false };
+}
+
+/// Asks a node about its log. This follows [`VoteRequestBody::HOPELESS`] in a pre-vote, because an earlier release
+/// refuses an unknown body, but closes the connection at an unknown kind of frame.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Inquiry {
+    /// Asks a node without a leader to take no more entries of this term.
+    pub(crate) fence: Option<u64>,
+    /// Whether the operator has agreed to go on without the nodes that don't answer.
+    pub(crate) is_loss_accepted: bool,
+}
+
+/// The answer to an [`Inquiry`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LogReport {
+    /// The term of a vote that is on the node's disk.
+    pub(crate) term: u64,
+    pub(crate) last: Option<LogPosition>,
+    /// Whether the node leads in `term`.
+    pub(crate) is_leader: bool,
+    pub(crate) loss: Option<Loss>,
+    /// `None` for a node of an earlier release.
+    pub(crate) members: Option<Members>,
+}
+
 /// The answer to a request for a vote or a pre-vote.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct VoteResponseBody {
-    vote: VoteRecord,
+    pub(super) vote: VoteRecord,
     granted: bool,
-    last: Option<LogPosition>,
+    pub(super) last: Option<LogPosition>,
 }
 
 /// Makes a node start an election.

@@ -45,6 +45,7 @@ pub(crate) use agents::Agents;
 pub use caller::{Caller, CallerOptions};
 pub(crate) use client::{Identity, Peers};
 pub use listener::Listener;
-pub(crate) use messages::{Heartbeat, HeartbeatAnswer, Pong, Reach};
+pub(crate) use messages::{Heartbeat, HeartbeatAnswer, Inquiry, LogReport, Pong, Reach};
+pub(crate) use network::Networks;
 pub(crate) use server::Server;
 pub use support::transport::{Encryption, Halves, ReadHalf, WriteHalf};

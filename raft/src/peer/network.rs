@@ -23,7 +23,7 @@ use super::snapshot;
 use crate::codec;
 use crate::error::CallError;
 use crate::options::{NodeId, Peer};
-use crate::snapshot::SnapshotFolder;
+use crate::snapshot::{SnapshotFolder, SnapshotStore};
 use crate::types::{self, LogId, Types, Vote};
 
 /// Pauses between attempts to reach an unreachable peer; the last pause is repeated.
@@ -32,33 +32,35 @@ const BACKOFF_MS: [u64; 4] = [50, 100, 200, 400];
 type Rpc<T> = Result<T, RPCError<Types>>;
 type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Arc<SnapshotFolder>>;
 
-impl RaftNetworkFactory<Types> for Peers {
+/// Makes a [`Network`] for each peer.
+pub(crate) struct Networks {
+    pub(crate) peers: Peers,
+    pub(crate) snapshots: Arc<SnapshotStore>,
+}
+
+impl RaftNetworkFactory<Types> for Networks {
     type Network = Network;
 
     async fn new_client(&mut self, target: NodeId, node: &Arc<Peer>) -> Network {
-        self.set_address(target, &node.address);
+        self.peers.set_address(target, &node.address);
         Network {
-            peers: self.clone(),
+            peers: self.peers.clone(),
+            snapshots: Arc::clone(&self.snapshots),
             target,
-            link: Link::new(self.identity().window),
+            link: Link::new(self.peers.identity().window),
             control_only: false,
         }
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Arc<Peer>) -> Network {
-        self.set_address(target, &node.address);
-        Network {
-            peers: self.clone(),
-            target,
-            link: Link::new(self.identity().window),
-            control_only: true,
-        }
+        Network { control_only: true, ..self.new_client(target, node).await }
     }
 }
 
 /// Sends openraft's requests to one peer.
 pub(crate) struct Network {
     peers: Peers,
+    snapshots: Arc<SnapshotStore>,
     target: NodeId,
     link: Link,
     /// Whether appends go over the control connection, as openraft's heartbeats do.
@@ -108,6 +110,8 @@ impl Network {
             }
             first = Some(request);
             let opened = self.peers.open_replication(self.target).await;
+            let opened =
+                opened.inspect_err(|_| self.peers.contacts().replication_failed(self.target));
             let connection = opened.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
             self.link.connection = Some(connection);
         }
@@ -188,7 +192,9 @@ impl RaftNetworkV2<Types> for Network {
         let opened = self.peers.connect(self.target, Purpose::Snapshot).await;
         let connection = opened.map_err(|e| StreamingError::Unreachable(Unreachable::new(&e)))?;
         let _sending = SendingSnapshot::begin(&self.peers, self.target);
-        let sent = snapshot::send(connection, types::vote_record(&vote), snapshot.snapshot);
+        let suspect = || self.snapshots.suspected.notify_one();
+        let sent =
+            snapshot::send(connection, types::vote_record(&vote), snapshot.snapshot, suspect);
         // Dropping `sent` closes the connection; then the receiver removes the incomplete snapshot.
         let answer = tokio::select! {
             answer = sent => answer,

@@ -140,6 +140,7 @@ where
                 Ok(None) => {}
                 Ok(Some(result)) => return Some((Ok(result), self)),
                 Err(error) => {
+                    self.peers.contacts().replication_failed(self.target);
                     self.link.connection = None;
                     self.ended = true;
                     return Some((Err(network_error(&error)), self));
@@ -336,6 +337,7 @@ mod tests {
 
     use super::*;
     use crate::codec;
+    use crate::healing::{DataFolder, Storage};
     use crate::liveness::Contacts;
     use crate::options::Options;
     use crate::peer::Identity;
@@ -364,11 +366,11 @@ mod tests {
     async fn connected() -> (Peers, Link, Connection) {
         let dir = tempfile::tempdir().unwrap();
         let options = Options::new(1, "test", dir.path());
-        let tasks = Tasks::new();
-        let wal = crate::start::open_log(&options, &tasks, watch::Sender::new(None)).await.unwrap();
-        wal.stop().await;
-        tasks.join_threads().await;
-        let peers = Peers::new(Identity::of(&options), Contacts::new(&options, wal), tasks);
+        let storage =
+            Storage::open(&options, DataFolder::of_node(dir.path()), Ok(None)).await.unwrap();
+        let wal = storage.wal.clone();
+        storage.close().await;
+        let peers = Peers::new(Identity::of(&options), Contacts::new(&options, wal), Tasks::new());
         let (here, there) = pair();
         (peers, Link { connection: Some(here), ..Link::new(2) }, there)
     }

@@ -17,7 +17,9 @@ use super::agents::Agents;
 use super::connection::{Connection, Receipts, send, timed_out};
 use super::frame::{self, Frame, Kind, malformed};
 use super::listener::{Incoming, Listener};
-use super::messages::{self, Hello, Purpose, SnapshotHead, TransferResponseBody};
+use super::messages::{
+    self, Hello, Inquiry, Purpose, SnapshotHead, TransferResponseBody, VoteRequestBody,
+};
 use crate::codec;
 use crate::error::set_fault;
 use crate::handle::{Admitted, Inbound};
@@ -27,7 +29,7 @@ use crate::limits::{
 use crate::liveness::{Contacts, Voter, contradicts};
 use crate::options::NodeId;
 use crate::read_index::ReadIndex;
-use crate::snapshot::SnapshotStore;
+use crate::snapshot::{ListedFile, SnapshotStore};
 use crate::types::{self, Core, Types};
 use crate::wal::{LogPosition, VoteRecord, Wal};
 
@@ -36,6 +38,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const DIVERGED: &str = "this server has committed writes that the leader lacks, as if the disk of another server was \
     set back. Recover the cluster from this server, or replace its data to give these writes up";
+
+const LACKS_VOTE: &str =
+    "this node has lost its last vote, and first has to ask the others for the term";
 
 type Snapshot =
     openraft::type_config::alias::SnapshotOf<Types, Arc<crate::snapshot::SnapshotFolder>>;
@@ -128,6 +133,9 @@ impl Server {
             Purpose::Agent => {
                 drop(permit); // from here on, `agent_permit` counts the connection
                 self.agents.serve(connection, hello.from, self.inbound).await
+            }
+            Purpose::Replication | Purpose::Snapshot if self.voter.lacks_vote() => {
+                Err(io::Error::other(LACKS_VOTE))
             }
             Purpose::Replication => self.replication(connection, hello.from).await,
             Purpose::Control => self.control(connection, hello.from).await,
@@ -247,9 +255,10 @@ impl Server {
         from: NodeId,
     ) -> BoxFuture<'static, Result<Bytes, String>> {
         match kind {
+            Kind::PreVote => self.clone().pre_vote(body).boxed(),
+            _ if self.voter.lacks_vote() => ready(Err(LACKS_VOTE.to_owned())).boxed(),
             Kind::Append => self.clone().append(body).boxed(),
             Kind::Vote => self.clone().vote(body).boxed(),
-            Kind::PreVote => ready(self.pre_vote(&body)).boxed(),
             Kind::Transfer => self.clone().transfer(body).boxed(),
             Kind::ReadIndex => self.clone().read_index(from, body).boxed(),
             Kind::Ping => ready(self.ping(&body)).boxed(),
@@ -279,8 +288,15 @@ impl Server {
         Ok(encoded(&messages::vote_response_body(&response)))
     }
 
-    fn pre_vote(&self, body: &[u8]) -> Result<Bytes, String> {
-        let request = messages::decode(body).map_err(text)?;
+    async fn pre_vote(self, body: Bytes) -> Result<Bytes, String> {
+        if let Ok((_, inquiry)) = messages::decode::<(VoteRequestBody, Inquiry)>(&body) {
+            return Ok(encoded(&self.voter.report(&self.core, inquiry).await));
+        }
+
+        let request = messages::decode(&body).map_err(text)?;
+        if request == VoteRequestBody::HOPELESS {
+            return Err("this node answers an inquiry, which also shows its losses".to_owned());
+        }
         let response = self.voter.pre_vote(&messages::vote_request(&request));
         Ok(encoded(&messages::vote_response_body(&response)))
     }
@@ -340,7 +356,7 @@ impl Server {
         let (last_log_id, last_membership) = parts;
         failpoint!("snapshot.receive.begin", io::Error::other);
         let mut receiving = self.snapshots.receive(position, files)?;
-        loop {
+        let listing: Vec<ListedFile> = loop {
             let frame = next(&mut connection).await?;
             match frame.kind {
                 Kind::SnapshotChunk => {
@@ -348,12 +364,25 @@ impl Server {
                     let write = move || receiving.write(&frame.body).map(|()| receiving);
                     receiving = blocking(write).await??;
                 }
-                Kind::SnapshotEnd => break,
+                Kind::SnapshotEnd if frame.body.is_empty() => break Vec::new(),
+                Kind::SnapshotEnd => break messages::decode(&frame.body)?,
                 other => return Err(malformed(format!("{other:?} within a snapshot"))),
             }
-        }
+        };
         failpoint!("snapshot.receive.before_finish", io::Error::other);
         let snapshot = blocking(move || receiving.finish()).await??;
+
+        let store = Arc::clone(&self.snapshots);
+        let check = move || store.check_received(&snapshot, &listing).map(|()| snapshot);
+        let snapshot = match blocking(check).await? {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                tracing::warn!(%error, "refused a snapshot of the leader");
+                respond(&mut connection.out, 0, Err(text(error)));
+                return connection.flush().await;
+            }
+        };
+
         let meta = SnapshotMeta { last_log_id, last_membership };
         let snapshot = Snapshot { meta, snapshot };
         // Install one snapshot at a time. The installation of an earlier snapshot may not be

@@ -1,5 +1,5 @@
 //! Sends a snapshot to a peer, file after file in chunks, so that the snapshot is never in memory
-//! as a whole.
+//! as a whole. The last frame has the listing with the checksums, which an earlier release ignores.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,33 +16,47 @@ use crate::limits::{SNAPSHOT_CHUNK, SNAPSHOT_INSTALL, SNAPSHOT_STALL};
 use crate::snapshot::SnapshotFolder;
 use crate::wal::VoteRecord;
 
-/// Sends a snapshot and waits until the peer has installed it; returns the peer's vote.
+/// Sends a snapshot and waits until the peer has installed it; returns the peer's vote. A failure that damage may
+/// have caused calls `suspect`.
 pub(super) async fn send(
     mut connection: Connection,
     vote: VoteRecord,
     folder: Arc<SnapshotFolder>,
+    suspect: impl Fn(),
 ) -> io::Result<VoteRecord> {
     failpoint!("snapshot.send.before", io::Error::other);
-    let files = folder.files()?;
-    let position = folder.position.clone();
-    let head = SnapshotHead { vote, position, files };
+    let files = folder.listing.iter().map(|file| (file.name.clone(), file.size)).collect();
+    let head = SnapshotHead { vote, position: folder.position.clone(), files };
     frame::put(&mut connection.out, Kind::SnapshotBegin, 0, &codec::encode(&head));
     flush(&mut connection).await?;
-    for (name, size) in head.files {
-        let mut file = File::open(folder.state().join(&name))?;
-        let mut left = size;
+
+    for listed in &folder.listing {
+        let mut file = File::open(folder.state().join(&listed.name)).inspect_err(|_| suspect())?;
+        let mut left = listed.size;
+        let mut crc = 0;
         while left > 0 {
-            let (chunk, rest) = read(file, left).await?;
+            let (chunk, rest) = read(file, left).await.inspect_err(|_| suspect())?;
             failpoint!("snapshot.send.chunk", io::Error::other);
             left -= chunk.len() as u64;
+            crc = crc32c::crc32c_append(crc, &chunk);
             file = rest;
             frame::put(&mut connection.out, Kind::SnapshotChunk, 0, &chunk);
             flush(&mut connection).await?;
         }
+        if crc != listed.crc {
+            suspect();
+            return Err(io::Error::other(format!("the checksum of {} is wrong", listed.name)));
+        }
     }
+
     failpoint!("snapshot.send.before_end", io::Error::other);
-    frame::put(&mut connection.out, Kind::SnapshotEnd, 0, &[]);
+    frame::put(&mut connection.out, Kind::SnapshotEnd, 0, &codec::encode(&folder.listing));
     flush(&mut connection).await?;
+    // A peer of an earlier release stops at a damaged snapshot, and gives no reason.
+    answer(&mut connection).await.inspect_err(|_| suspect())
+}
+
+async fn answer(connection: &mut Connection) -> io::Result<VoteRecord> {
     let answer = timeout(SNAPSHOT_INSTALL, connection.reader.next());
     let answer = answer.await.map_err(|_elapsed| timed_out())??;
     match answer.kind {

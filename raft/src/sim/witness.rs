@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::error::Fault;
-use crate::machine::{CheckpointJob, Entry, StateMachine};
+use crate::machine::{CheckpointJob, Entry, ReadBackJob, StateMachine};
 use crate::options::NodeId;
 use crate::wal::VoteRecord;
 
@@ -63,6 +63,14 @@ impl<M: StateMachine> StateMachine for Witnessed<M> {
 
     fn restore(&mut self, dir: &Path, position: Bytes) -> Result<(), Fault> {
         self.machine.restore(dir, position)
+    }
+
+    fn read_back(&mut self) -> ReadBackJob {
+        self.machine.read_back()
+    }
+
+    fn rewrite(&mut self) -> Result<(), Fault> {
+        self.machine.rewrite()
     }
 }
 

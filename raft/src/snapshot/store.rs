@@ -6,21 +6,120 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use support::tasks::blocking;
-use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Notify};
 
 use super::folder::{self, SnapshotFolder};
+use super::listing::{self, ListedFile};
 use super::receive::Receiving;
 use crate::codec;
+use crate::damage::{Damage, ReadError};
 use crate::error::Fault;
 use crate::machine::CheckpointJob;
+use crate::throttle::Throttle;
 use crate::types::Position;
-use crate::wal::create_dir;
+use crate::wal::{LogPosition, SuperblockFile, create_dir};
+
+/// Reads the whole checkpoint in a folder without changing it, and returns the position that is stored in it.
+pub type CheckpointCheck = fn(&Path, &Throttle) -> Result<Bytes, ReadError>;
+
+/// The snapshots that a start has found.
+pub(crate) struct Snapshots {
+    dir: PathBuf,
+    check: Option<CheckpointCheck>,
+    /// The newest one that is whole.
+    pub(crate) newest: Option<SnapshotFolder>,
+    pub(crate) damage: Vec<Damage>,
+    /// All folders, also those of incomplete snapshots.
+    paths: Vec<PathBuf>,
+}
+
+impl Snapshots {
+    /// Checks the snapshots in `dir`, and removes none. One that is newer than the `state` gets the `check` too,
+    /// because it will replace that.
+    pub(crate) fn find(
+        dir: &Path,
+        check: Option<CheckpointCheck>,
+        state: Option<LogPosition>,
+    ) -> Result<Snapshots, Fault> {
+        let fault = |e: io::Error| Fault::at(dir, e);
+        create_dir(dir).map_err(fault)?;
+        let mut found = Snapshots {
+            dir: dir.to_owned(),
+            check,
+            newest: None,
+            damage: Vec::new(),
+            paths: Vec::new(),
+        };
+
+        for item in std::fs::read_dir(dir).map_err(fault)? {
+            let item = item.map_err(fault)?;
+            found.paths.push(item.path());
+            if !item.file_name().to_string_lossy().starts_with("snapshot-") {
+                continue;
+            }
+            match found.open(item.path(), state) {
+                Ok(folder) if folder.position.applied >= found.applied() => {
+                    found.newest = Some(folder)
+                }
+                Ok(_older) => {}
+                Err(error) => found.damage.push(error.into_damage()?),
+            }
+        }
+        Ok(found)
+    }
+
+    fn open(&self, path: PathBuf, state: Option<LogPosition>) -> Result<SnapshotFolder, ReadError> {
+        let check =
+            |folder: &SnapshotFolder| check_content(self.check, folder, &Throttle::default());
+        let folder = SnapshotFolder::open(path, check)?;
+        if folder.position.applied > state {
+            check(&folder)?;
+        }
+        Ok(folder)
+    }
+
+    /// The last entry in the newest snapshot.
+    pub(crate) fn applied(&self) -> Option<LogPosition> {
+        self.newest.as_ref()?.position.applied
+    }
+
+    /// Removes all folders but that of the newest snapshot.
+    pub(crate) fn into_store(self, superblock: Option<Arc<SuperblockFile>>) -> SnapshotStore {
+        let kept = self.newest.as_ref().map(SnapshotFolder::state);
+        let mut counter = 0;
+        for path in &self.paths {
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let number = name.rsplit('-').next().and_then(|number| number.parse().ok());
+            counter = counter.max(number.unwrap_or(0));
+            if !name.starts_with("snapshot-") {
+                folder::remove(path);
+            } else if kept != Some(folder::state_of(path)) {
+                folder::discard(path);
+            }
+        }
+
+        SnapshotStore {
+            dir: self.dir,
+            check: self.check,
+            superblock,
+            current: Mutex::new(self.newest.map(Arc::new)),
+            counter: AtomicU64::new(counter + 1),
+            building: AsyncMutex::new(false),
+            installing: AsyncMutex::new(()),
+            suspected: Notify::new(),
+        }
+    }
+}
 
 /// The folder with all snapshots of a node.
 pub(crate) struct SnapshotStore {
     dir: PathBuf,
+    check: Option<CheckpointCheck>,
+    /// Gets the position of each new snapshot.
+    superblock: Option<Arc<SuperblockFile>>,
     current: Mutex<Option<Arc<SnapshotFolder>>>,
     /// The next number for the name of a folder.
     counter: AtomicU64,
@@ -28,44 +127,36 @@ pub(crate) struct SnapshotStore {
     building: AsyncMutex<bool>,
     /// Locked while a received snapshot replaces the state.
     installing: AsyncMutex<()>,
+    /// Notified when a snapshot could not be built or sent, which damage may have caused.
+    pub(crate) suspected: Notify,
 }
 
 impl SnapshotStore {
-    /// Opens the folder, and removes incomplete and outdated snapshots.
-    ///
-    /// # Errors
-    ///
-    /// The disk fails, or a complete snapshot is damaged.
-    pub(crate) fn open(dir: &Path) -> Result<SnapshotStore, Fault> {
-        let fault = |e: io::Error| Fault::at(dir, e);
-        create_dir(dir).map_err(fault)?;
-        let mut newest: Option<SnapshotFolder> = None;
-        let mut counter = 0;
-        for item in std::fs::read_dir(dir).map_err(fault)? {
-            let path = item.map_err(fault)?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let number = name.rsplit('-').next().and_then(|number| number.parse().ok());
-            counter = counter.max(number.unwrap_or(0));
-            if !name.starts_with("snapshot-") {
-                folder::remove(&path);
-                continue;
-            }
-            let position = folder::read_position(&path)?;
-            let found = SnapshotFolder::permanent(path, position);
-            match &newest {
-                Some(newest) if newest.position.applied >= found.position.applied => found.retire(),
-                Some(older) => {
-                    older.retire();
-                    newest = Some(found);
-                }
-                None => newest = Some(found),
-            }
+    /// Checks the files of the newest snapshot, and with `is_thorough` their content too. This blocks the thread.
+    pub(crate) fn read_back(
+        &self,
+        is_thorough: bool,
+        throttle: &Throttle,
+    ) -> Result<(), ReadError> {
+        let Some(folder) = self.current() else { return Ok(()) };
+        folder.read_back(throttle)?;
+        if is_thorough { check_content(self.check, &folder, throttle) } else { Ok(()) }
+    }
+
+    /// Checks a snapshot that has arrived against its sender's `listing`. This blocks the thread.
+    pub(crate) fn check_received(
+        &self,
+        folder: &SnapshotFolder,
+        listing: &[ListedFile],
+    ) -> Result<(), ReadError> {
+        // An earlier release sends none.
+        if !listing.is_empty() && listing::list(&folder.state(), None)? != listing {
+            return Err(ReadError::damaged(
+                &folder.state(),
+                "its files differ from their checksums",
+            ));
         }
-        let current = Mutex::new(newest.map(Arc::new));
-        let counter = AtomicU64::new(counter + 1);
-        let building = AsyncMutex::new(false);
-        let installing = AsyncMutex::new(());
-        Ok(SnapshotStore { dir: dir.to_owned(), current, counter, building, installing })
+        check_content(self.check, folder, &Throttle::default())
     }
 
     /// The newest snapshot.
@@ -97,15 +188,25 @@ impl SnapshotStore {
     /// [`SnapshotStore::begin`].
     pub(crate) async fn build(&self, job: CheckpointJob) -> Result<Arc<SnapshotFolder>, Fault> {
         let (work, target) = (self.name("building"), self.name("snapshot"));
+        let previous = self.current();
+        let superblock = self.superblock.clone();
         let built = blocking(move || {
             failpoint!("snapshot.build.before", Fault);
-            let built = write_snapshot(job, &work, &target);
+            let built = write_snapshot(job, &work, &target, previous.as_deref());
             // The incomplete folder would take the disk space that the next attempt needs.
             if built.is_err() {
                 folder::remove(&work);
             }
             failpoint!("snapshot.build.after_rename");
-            built.map(|position| Arc::new(SnapshotFolder::permanent(target, position)))
+            let built = Arc::new(built?);
+            if let Some(superblock) = superblock {
+                let noted = superblock.update(|content| {
+                    content.snapshot = content.snapshot.max(built.position.applied);
+                    content.state = content.state.max(built.position.applied);
+                });
+                noted.inspect_err(|_| built.retire()).map_err(|error| Fault(error.to_string()))?;
+            }
+            Ok(built)
         });
         let built = built.await.map_err(|e| Fault(format!("checkpoint: {e}")))??;
         tracing::info!(applied = ?built.position.applied, "snapshot taken");
@@ -161,16 +262,40 @@ impl SnapshotStore {
 
 /// Runs a checkpoint job in the folder `work`, and renames the folder to `target` when it is
 /// complete.
-fn write_snapshot(job: CheckpointJob, work: &Path, target: &Path) -> Result<Position, Fault> {
-    std::fs::create_dir(work).map_err(|e| Fault::at(work, e))?;
+fn write_snapshot(
+    job: CheckpointJob,
+    work: &Path,
+    target: &Path,
+    previous: Option<&SnapshotFolder>,
+) -> Result<SnapshotFolder, Fault> {
+    std::fs::create_dir_all(work).map_err(|e| Fault::at(work, e))?;
     let position = job(&folder::state_of(work))?;
     let position = position_of(&position)?;
-    folder::complete(work, target, &position)?;
-    Ok(position)
+    let listing = listing::list(&folder::state_of(work), previous)?;
+    folder::complete(work, target, position, listing)
+}
+
+/// Has the state machine read a snapshot, and compares the position in it with the one that the snapshot claims.
+fn check_content(
+    check: Option<CheckpointCheck>,
+    folder: &SnapshotFolder,
+    throttle: &Throttle,
+) -> Result<(), ReadError> {
+    let Some(check) = check else { return Ok(()) };
+    let inside = position_of(&check(&folder.state(), throttle)?)?;
+    if inside != folder.position {
+        let [found, claimed] = [&inside, &folder.position]
+            .map(|position| position.applied.map_or(0, |last| last.index));
+        return Err(ReadError::damaged(
+            &folder.state(),
+            format!("it ends at entry {found}, not at {claimed}"),
+        ));
+    }
+    Ok(())
 }
 
 /// Decodes a checkpoint's position. There are no bytes if nothing was ever applied.
-fn position_of(bytes: &[u8]) -> Result<Position, Fault> {
+pub(crate) fn position_of(bytes: &[u8]) -> Result<Position, Fault> {
     if bytes.is_empty() {
         return Ok(Position::default());
     }
@@ -186,7 +311,7 @@ mod tests {
     #[tokio::test]
     async fn one_received_snapshot_is_installed_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
-        let store = SnapshotStore::open(dir.path()).unwrap();
+        let store = Snapshots::find(dir.path(), None, None).unwrap().into_store(None);
         let first = store.begin_install().await;
         assert!(store.begin_install().now_or_never().is_none(), "the second waits");
         drop(first);

@@ -75,7 +75,7 @@ impl Log {
 fn open(folder: &Folder, bytes: &[u8]) -> Result<Vec<Record>, Fault> {
     std::fs::write(folder.path(1), bytes).expect("there is room for a file");
     let mut index = Index::default();
-    recover::recover(folder, &[1], &mut index, usize::MAX)?;
+    recover::recover(folder, &[1], &mut index, usize::MAX, None)?;
     let slots = index.slots.iter().zip(index.first..);
     let entries = slots.map(|(slot, at)| Record {
         kind: slot.kind,

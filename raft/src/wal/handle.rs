@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,8 +19,10 @@ use super::index::{Index, Location, LogPosition, VoteRecord};
 use super::record::{self, HEADER_BYTES, Kind, Record};
 use super::recover::{self, End};
 use super::segment::{Folder, SEGMENT_HEADER, create_dir};
+use super::superblock::SuperblockFile;
 use super::sync_times::SyncTimes;
 use super::writer::{self, Carried, Job, Writer};
+use crate::damage::{Damage, ReadError};
 use crate::error::Fault;
 use crate::limits::{BATCH_ENTRIES, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, WAL_QUEUE};
 use crate::options::Sync;
@@ -30,12 +32,14 @@ use crate::options::Sync;
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// The options of the log.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct WalOptions {
     pub(crate) dir: PathBuf,
     pub(crate) segment_bytes: u64,
     pub(crate) cache_bytes: usize,
     pub(crate) sync: Sync,
+    /// Without this, the log can't notice that it has lost its end.
+    pub(crate) superblock: Option<Arc<SuperblockFile>>,
 }
 
 /// What the API and the writer thread share.
@@ -46,12 +50,14 @@ pub(super) struct Shared {
     pub(super) sync_times: Mutex<SyncTimes>,
     /// The number of votes for a new term or another node that are not on disk yet.
     pub(super) unsynced_votes: watch::Sender<usize>,
+    /// The first damage that a read has found.
+    pub(super) damage: OnceLock<Damage>,
 }
 
 /// The log. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Wal {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     queue: mpsc::Sender<Job>,
 }
 
@@ -65,31 +71,46 @@ impl Wal {
         options: WalOptions,
         tasks: &Tasks,
         fault: watch::Sender<Option<String>>,
-    ) -> Result<Wal, Fault> {
-        failpoint!("wal.open.before", Fault);
+    ) -> Result<Wal, ReadError> {
+        failpoint!("wal.open.before", |text| ReadError::from(Fault(text)));
         let dir = options.dir.clone();
         let sizes = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
         if !sizes.contains(&options.segment_bytes) {
             let what = format!("segment_bytes {} is not in {sizes:?}", options.segment_bytes);
-            return Err(Fault(what));
+            return Err(Fault(what).into());
         }
         create_dir(&dir).map_err(|e| Fault::at(&dir, e))?;
         let lock = lock(&options)?;
         let (mut folder, numbers) = Folder::open(&dir)?;
         let mut index = Index::default();
-        let end = match recover::recover(&folder, &numbers, &mut index, options.cache_bytes)? {
-            Some(end) => end,
-            None => first(&mut folder, &mut index).map_err(|e| Fault::at(&dir, e))?,
-        };
+        let superblock = options.superblock.as_deref();
+        let end =
+            match recover::recover(&folder, &numbers, &mut index, options.cache_bytes, superblock)?
+            {
+                Some(end) => end,
+                None => first(&mut folder, &mut index).map_err(|e| Fault::at(&dir, e))?,
+            };
         // After a kill, the bytes may be only in the page cache. Sync them, because the node relies
         // on them from here on.
         end.segment.file.sync_data().map_err(|e| Fault::at(&end.segment.path, e))?;
+        let last = index.last();
+        if let Some(superblock) = superblock {
+            let opened = superblock.store(|content| {
+                content.vote = VoteRecord::later(index.vote, content.vote);
+                content.end = end.location();
+                content.last = last;
+                content.is_closed = false;
+            });
+            opened.map_err(|error| Fault(error.to_string()))?;
+        }
+
         let Index { vote, purged, committed, .. } = index;
         let shared = Arc::new(Shared {
             index: Mutex::new(index),
             appended: AtomicU64::new(0),
             sync_times: Mutex::default(),
             unsynced_votes: watch::Sender::new(0),
+            damage: OnceLock::new(),
         });
         let writer = Writer {
             options,
@@ -98,6 +119,8 @@ impl Wal {
             end,
             buffer: Vec::new(),
             carried: Carried { vote, purged, committed },
+            last,
+            is_superblock_due: false,
             shared: Arc::clone(&shared),
             fault,
         };
@@ -108,6 +131,11 @@ impl Wal {
         };
         tasks.spawn_thread("raft-log", write).map_err(|error| Fault(error.to_string()))?;
         Ok(Wal { shared, queue })
+    }
+
+    /// Whether `dir` has any segment.
+    pub(crate) fn exists(dir: &Path) -> Result<bool, Fault> {
+        Ok(!Folder::open(dir)?.1.is_empty())
     }
 
     /// Appends entries. Returns as soon as the entries are in the queue. From then on, the entries
@@ -183,6 +211,18 @@ impl Wal {
         self.send(Job::Write { records: vec![writer::purge_record(upto)], done: None }).await?;
         failpoint!("wal.purge.after", io::Error::other);
         Ok(())
+    }
+
+    /// Returns when everything that is in the queue is on disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        let (done, written) = waiter();
+        self.send(Job::Write { records: Vec::new(), done: Some(done) }).await?;
+        written.await
+    }
+
+    /// The first damage that was found while the log was open.
+    pub(crate) fn damage(&self) -> Option<&Damage> {
+        self.shared.damage.get()
     }
 
     /// How long the disk takes for a group of writes at present.
@@ -368,7 +408,10 @@ fn fill(mut plan: ReadPlan, shared: &Shared) -> io::Result<Vec<Record>> {
         let start = u64::from(head.location.offset);
         let end = plan.cold[from..from + run].iter().map(ColdEntry::end).max().unwrap_or(start);
         let mut buffer = vec![0; usize::try_from(end - start).expect("a segment fits memory")];
-        head.file.read_exact_at(&mut buffer, start)?;
+        if let Err(error) = head.file.read_exact_at(&mut buffer, start) {
+            ReadError::of_io(&head.path, &error).into_damage().map_err(io::Error::other)?;
+            return purged_or_damaged(&plan, from, shared);
+        }
         let buffer = Bytes::from(buffer);
         for cold in &plan.cold[from..from + run] {
             let skip = (cold.location.offset - head.location.offset) as usize;
@@ -394,6 +437,6 @@ fn purged_or_damaged(plan: &ReadPlan, at: usize, shared: &Shared) -> io::Result<
         return Ok(Vec::new());
     }
     let ColdEntry { path, location, .. } = &plan.cold[at];
-    let what = format!("{}: damaged at or after offset {}", path.display(), location.offset);
-    Err(io::Error::other(what))
+    let damage = Damage::at(path, format!("damaged at or after offset {}", location.offset));
+    Err(io::Error::other(shared.damage.get_or_init(|| damage).clone()))
 }

@@ -31,10 +31,27 @@ impl VoteRecord {
     pub(crate) const fn for_nobody(term: u64) -> VoteRecord {
         VoteRecord { term, node: 0, committed: false }
     }
+
+    /// The later of two votes of one node, or else the first.
+    pub(crate) fn later(one: Option<VoteRecord>, other: Option<VoteRecord>) -> Option<VoteRecord> {
+        let order = |vote: Option<VoteRecord>| vote.map(|vote| (vote.term, vote.committed));
+        if order(other) > order(one) { other } else { one }
+    }
 }
 
 /// The location of an entry on disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub(super) struct Location {
     pub(super) segment: u64,
     pub(super) offset: u32,
@@ -98,6 +115,12 @@ impl Index {
             Some(slot) => Some(LogPosition { term: slot.term, index: self.next() - 1 }),
             None => self.purged,
         }
+    }
+
+    /// The entry before `index`, or the last purged one.
+    pub(super) fn before(&self, index: u64) -> Option<LogPosition> {
+        let index = index.checked_sub(1)?;
+        self.slot(index).map(|slot| LogPosition { term: slot.term, index }).or(self.purged)
     }
 
     pub(super) fn slot(&self, index: u64) -> Option<&Slot> {

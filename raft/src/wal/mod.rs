@@ -10,10 +10,11 @@
 //! - A write is reported as durable only after `fdatasync`. After a failed write or sync, no write
 //!   succeeds any more.
 //! - The log does not know what an entry means, and does not use openraft.
-//! - Opening the log cuts off a torn tail, but reports any other damage as a fault. To tell the two
+//! - Opening the log cuts off a torn tail, but reports any other damage. To tell the two
 //!   apart, each record contains its own checksum, which covers its segment and offset too; the
 //!   checksum of the previous record; and the offset up to which the segment was synced when the
-//!   record was written.
+//!   record was written. The `superblock` adds how far the log had come.
+//! - Only `salvage` uses records that follow damage.
 //!
 //! # Decisions
 //!
@@ -27,9 +28,12 @@ mod file;
 pub(crate) mod fuzz;
 mod handle;
 mod index;
+mod read_back;
 mod record;
 mod recover;
+mod salvage;
 mod segment;
+mod superblock;
 mod sync_times;
 mod writer;
 
@@ -39,4 +43,6 @@ mod tests;
 pub(crate) use handle::{Wal, WalOptions};
 pub(crate) use index::{LogPosition, VoteRecord};
 pub(crate) use record::{Kind, Record};
+pub(crate) use salvage::{Salvage, Tail};
 pub(crate) use segment::{create_dir, sync_dir};
+pub(crate) use superblock::{Loss, Superblock, SuperblockFile};

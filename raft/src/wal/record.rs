@@ -138,13 +138,19 @@ pub(super) fn decode(segment: u64, offset: u32, bytes: &Bytes) -> Option<Read> {
     Some(Read { record, crc, link: number32(bytes, 4), synced })
 }
 
+/// The size of the record that begins with `header`, if that is possible for a record.
+pub(super) fn announced_size(header: &[u8; HEADER_BYTES]) -> Option<usize> {
+    let length = number32(header, 8) as usize;
+    (length <= PAYLOAD_BYTES_MAX).then_some(HEADER_BYTES + length)
+}
+
 /// What the bytes at some offset claim, before the checksum shows whether they are a record.
 pub(super) struct Header {
     kind: Kind,
     crc: u32,
     pub(super) synced: u32,
     /// The length of the header and the payload in bytes.
-    size: usize,
+    pub(super) size: usize,
 }
 
 impl Header {

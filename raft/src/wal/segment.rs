@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use super::file::LogFile;
 use super::index::SegmentFile;
+use super::record::HEADER_BYTES;
+use crate::damage::ReadError;
 use crate::error::Fault;
 use crate::limits::{PREWRITE_BYTES, SPARES_MAX};
 
@@ -22,6 +24,50 @@ pub(super) const SEGMENT_HEADER: u32 = 28;
 const MAGIC: &[u8; 8] = b"PTLNLOG1";
 /// The part of the magic that all versions share.
 const MAGIC_PREFIX: &[u8] = b"PTLNLOG";
+
+/// These zeros follow the last record. Without them, the old bytes of a reused file would look like a torn write.
+pub(super) const END_MARK: [u8; HEADER_BYTES] = [0; HEADER_BYTES];
+
+/// The values in a segment's header.
+pub(super) struct SegmentHeader {
+    /// Its checksum.
+    pub(super) link: u32,
+    /// The offset at which the previous segment ends.
+    pub(super) end_before: u64,
+}
+
+impl SegmentHeader {
+    /// Returns the bytes and their checksum.
+    pub(super) fn encode(number: u64, end_before: u64) -> (Vec<u8>, u32) {
+        let mut header = [*MAGIC, number.to_le_bytes(), end_before.to_le_bytes()].concat();
+        let link = crc32c::crc32c(&header);
+        header.extend_from_slice(&link.to_le_bytes());
+        (header, link)
+    }
+
+    pub(super) fn read(path: &Path, number: u64, bytes: &[u8]) -> Result<SegmentHeader, ReadError> {
+        let header = bytes.get(..SEGMENT_HEADER as usize);
+        let header =
+            header.ok_or_else(|| ReadError::damaged(path, "damaged at offset 0: no header"))?;
+        let link = crc32c::crc32c(&header[..24]);
+        let stored = u32::from_le_bytes(header[24..28].try_into().expect("four bytes"));
+        let named = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
+
+        if header.starts_with(MAGIC_PREFIX) && !header.starts_with(MAGIC) && link == stored {
+            let version = char::from(header[MAGIC_PREFIX.len()]);
+            let what = format!(
+                "log format {version} needs another version of this program; nothing is wrong with the file"
+            );
+            return Err(Fault::at(path, what).into());
+        }
+        if &header[..8] != MAGIC || link != stored || named != number {
+            return Err(ReadError::damaged(path, "damaged at offset 0: bad segment header"));
+        }
+
+        let end_before = u64::from_le_bytes(header[16..24].try_into().expect("eight bytes"));
+        Ok(SegmentHeader { link, end_before })
+    }
+}
 
 /// A segment that is being written or read.
 pub(super) struct Segment {
@@ -96,27 +142,12 @@ impl Folder {
 
     /// Opens an existing segment and checks its header. Also returns the offset at which the
     /// previous segment ended.
-    pub(super) fn read(&self, number: u64, bytes: &[u8]) -> Result<(Segment, u64), Fault> {
+    pub(super) fn read(&self, number: u64, bytes: &[u8]) -> Result<(Segment, u64), ReadError> {
         let path = self.path(number);
-        let header = bytes.get(..SEGMENT_HEADER as usize);
-        let header = header.ok_or_else(|| Fault::at(&path, "damaged at offset 0: no header"))?;
-        let link = crc32c::crc32c(&header[..24]);
-        let stored = u32::from_le_bytes(header[24..28].try_into().expect("four bytes"));
-        let named = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
-        if header.starts_with(MAGIC_PREFIX) && !header.starts_with(MAGIC) && link == stored {
-            let version = char::from(header[MAGIC_PREFIX.len()]);
-            let what = format!(
-                "log format {version} needs another version of this program; nothing is wrong with the file"
-            );
-            return Err(Fault::at(&path, what));
-        }
-        if &header[..8] != MAGIC || link != stored || named != number {
-            return Err(Fault::at(&path, "damaged at offset 0: bad segment header"));
-        }
+        let SegmentHeader { link, end_before } = SegmentHeader::read(&path, number, bytes)?;
         let file = Arc::new(LogFile::open(&path).map_err(|e| Fault::at(&path, e))?);
-        let end = u64::from_le_bytes(header[16..24].try_into().expect("eight bytes"));
         let ready = bytes.len() as u64;
-        Ok((Segment { number, path, file, ready, link }, end))
+        Ok((Segment { number, path, file, ready, link }, end_before))
     }
 
     /// Creates segment `number` from a spare or a new file. The segment's name is durable when this
@@ -125,12 +156,10 @@ impl Folder {
         let spare = self.spares.pop();
         let from = spare.unwrap_or_else(|| self.dir.join(format!("spare-{number:016x}.wal")));
         let file = LogFile::create(&from)?;
-        let mut header = Vec::with_capacity(SEGMENT_HEADER as usize);
-        header.extend_from_slice(MAGIC);
-        header.extend_from_slice(&number.to_le_bytes());
-        header.extend_from_slice(&end_before.to_le_bytes());
-        let link = crc32c::crc32c(&header);
-        header.extend_from_slice(&link.to_le_bytes());
+        let (mut header, link) = SegmentHeader::encode(number, end_before);
+        if file.length()? > 0 {
+            header.extend_from_slice(&END_MARK);
+        }
         file.write_all_at(&header, 0)?;
         file.sync_all()?;
         let path = self.path(number);

@@ -37,6 +37,7 @@ impl TestLog {
             segment_bytes: self.segment_bytes,
             cache_bytes: self.cache_bytes,
             sync: Sync::Always,
+            superblock: None,
         };
         let wal = Wal::open(options, &tasks, self.fault.clone())?;
         self.open = Some((wal, tasks));
@@ -137,9 +138,10 @@ async fn a_second_process_cannot_open_the_folder() {
         segment_bytes: 4096,
         cache_bytes: 0,
         sync: Sync::Always,
+        superblock: None,
     };
     let fault = Wal::open(options, &Tasks::new(), log.fault.clone()).err().unwrap();
-    assert!(fault.0.contains("lock: in use"), "{fault}");
+    assert!(fault.to_string().contains("lock: in use"), "{fault}");
     log.close().await;
 }
 

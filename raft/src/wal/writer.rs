@@ -13,7 +13,7 @@ use super::handle::{Done, Shared, WalOptions};
 use super::index::{Location, LogPosition, VoteRecord};
 use super::record::{self, Kind, Record, RecordContext};
 use super::recover::End;
-use super::segment::{Folder, SEGMENT_HEADER};
+use super::segment::{END_MARK, Folder, SEGMENT_HEADER};
 use crate::error::set_fault;
 use crate::limits::{GROUP_BYTES, PREWRITE_MARGIN};
 use crate::options::Sync;
@@ -45,6 +45,10 @@ pub(super) struct Writer {
     /// Encoded records of the current group. They will be written at `end.offset - buffer.len()`.
     pub(super) buffer: Vec<u8>,
     pub(super) carried: Carried,
+    /// The last entry of the records that were encoded.
+    pub(super) last: Option<LogPosition>,
+    /// Whether a vote or a new segment waits for a sync of the superblock.
+    pub(super) is_superblock_due: bool,
     pub(super) shared: Arc<Shared>,
     pub(super) fault: watch::Sender<Option<String>>,
 }
@@ -76,6 +80,11 @@ impl Writer {
                 done(failed.as_ref().map_or(Ok(()), |text| Err(io::Error::other(text.clone()))));
             }
             if stop {
+                if failed.is_none()
+                    && let Err(error) = self.close()
+                {
+                    tracing::warn!(%error, "could not record that the log was closed in order");
+                }
                 return;
             }
             if queue.is_empty() && failed.is_none() {
@@ -112,7 +121,7 @@ impl Writer {
         self.shared.appended.fetch_add(written, Ordering::Relaxed);
         failpoint!("wal.write.after", io::Error::other);
         if !group.is_empty() {
-            self.sync()?;
+            self.sync_with_superblock()?;
         }
         match purge {
             Some(_) => self.recycle(),
@@ -132,18 +141,26 @@ impl Writer {
         self.end.offset += u32::try_from(record.size()).expect("a record is bounded");
     }
 
-    /// Stores a vote, purge or commit index for the start of the next segment.
+    /// Stores what the superblock and the start of the next segment need of a record.
     fn carry(&mut self, record: &Record) {
         let position = LogPosition { term: record.term, index: record.index };
         let flag = record.payload.first() == Some(&1);
         match record.kind {
             Kind::Vote => {
                 let (term, node) = (record.term, record.index);
+                self.is_superblock_due |=
+                    self.carried.vote.is_none_or(|last| (last.term, last.node) != (term, node));
                 self.carried.vote = Some(VoteRecord { term, node, committed: flag });
             }
-            Kind::Purge => self.carried.purged = self.carried.purged.max(Some(position)),
+            Kind::Purge => {
+                self.carried.purged = self.carried.purged.max(Some(position));
+                self.last = self.last.max(Some(position));
+            }
             Kind::Committed => self.carried.committed = flag.then_some(position),
-            Kind::Blank | Kind::Normal | Kind::Membership | Kind::Truncate => {}
+            Kind::Blank | Kind::Normal | Kind::Membership => self.last = Some(position),
+            Kind::Truncate => {
+                self.last = self.last.min(self.shared.index.lock().before(record.index))
+            }
         }
     }
 
@@ -154,7 +171,10 @@ impl Writer {
         }
         let end = u64::from(self.end.offset);
         self.end.segment.prewrite(end, self.options.segment_bytes)?;
-        self.end.segment.file.write_all_at(&self.buffer, end - self.buffer.len() as u64)?;
+        let start = end - self.buffer.len() as u64;
+        let room = usize::try_from(self.end.segment.ready - end).unwrap_or(usize::MAX);
+        self.buffer.extend(END_MARK.iter().take(room));
+        self.end.segment.file.write_all_at(&self.buffer, start)?;
         self.buffer.clear();
         if self.buffer.capacity() > GROUP_BYTES {
             self.buffer.shrink_to(GROUP_BYTES);
@@ -165,6 +185,37 @@ impl Writer {
         }
         index.trim(self.options.cache_bytes);
         Ok(())
+    }
+
+    /// Syncs the log, and then notes its end in the superblock.
+    fn sync_with_superblock(&mut self) -> io::Result<()> {
+        let (Some(superblock), Sync::Always) = (self.options.superblock.clone(), self.options.sync)
+        else {
+            return self.sync();
+        };
+
+        if std::mem::take(&mut self.is_superblock_due) {
+            superblock.update(|content| {
+                content.vote = self.carried.vote;
+                content.end = Location { segment: self.end.segment.number, offset: self.synced };
+            })?;
+            superblock.sync_beside(|| self.sync())?;
+        } else {
+            self.sync()?;
+        }
+        superblock.update(|content| {
+            content.end = self.end.location();
+            content.last = self.last;
+        })
+    }
+
+    /// Records that nothing follows the end in the superblock.
+    fn close(&mut self) -> io::Result<()> {
+        if self.synced < self.end.offset {
+            self.sync_with_superblock()?;
+        }
+        let Some(superblock) = &self.options.superblock else { return Ok(()) };
+        superblock.store(|content| content.is_closed = content.end == self.end.location())
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -189,6 +240,7 @@ impl Writer {
         self.shared.index.lock().files.insert(number, stored);
         self.end = End { link: segment.link, segment, offset: SEGMENT_HEADER };
         self.synced = SEGMENT_HEADER;
+        self.is_superblock_due = true;
         for record in carried_records(&self.carried) {
             self.encode(&record);
         }

@@ -85,3 +85,12 @@ pub const POST_BYTES_MAX: usize = 512 * 1024;
 pub const BOARD_BYTES_MAX: usize = 12 * 1024 * 1024;
 /// How long a post stays on the board.
 pub const POST_LIFETIME: Duration = Duration::from_secs(30);
+
+/// The shortest pause between two comparisons of the replicas.
+pub const COMPARISON_PAUSE: Duration = Duration::from_mins(1);
+/// The pause is also this many times as long as the last hash has taken.
+pub const COMPARISON_PAUSE_FACTOR: u32 = 400;
+/// How long `operator verify` may take.
+pub const VERIFY_TIME_MAX: Duration = Duration::from_mins(15);
+/// For how long `status`, alerts and metrics show damage that is healed.
+pub const HEALING_SHOWN: Duration = Duration::from_hours(24);

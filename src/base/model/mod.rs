@@ -12,6 +12,7 @@ mod backup;
 mod catalog;
 mod command;
 mod coordinate;
+mod damage;
 mod event;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
@@ -42,6 +43,7 @@ pub use command::{
     COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,
 };
 pub use coordinate::{Coordinate, DIMENSIONS, FiniteF64, NodeCoordinate};
+pub use damage::{DataFinding, DataFindings, FindingKind, Verification, accept_loss_command};
 pub use event::Event;
 pub use go_regex::compile_go_regex;
 #[expect(deprecated, reason = "it is a part of a release")]

@@ -10,7 +10,7 @@ use super::space::Space;
 use super::{Check, TxnOp};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 10;
+pub const SERVER_VERSION: u32 = 11;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -55,6 +55,8 @@ pub enum Feature {
     DynamicEnsemble,
     /// Services whose copies have their own volumes, a primary, or access to the store.
     ReplicatingServices,
+    /// The requests and the alerts about damaged data.
+    Healing,
 }
 
 impl Feature {
@@ -77,6 +79,7 @@ impl Feature {
             | Self::SessionChecks
             | Self::DynamicEnsemble
             | Self::ReplicatingServices => 10,
+            Self::Healing => 11,
         }
     }
 

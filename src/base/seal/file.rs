@@ -50,7 +50,11 @@ fn replace(path: &Path, keys: &[&str]) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    AtomicFile::new(path).private().through(temporary_path(path)).write(serde_json::to_vec(keys)?)
+    AtomicFile::new(path)
+        .private()
+        .through(temporary_path(path))
+        .write(serde_json::to_vec(keys)?)?;
+    crate::spare::update(path)
 }
 
 fn temporary_path(path: &Path) -> PathBuf {

@@ -82,7 +82,7 @@ struct Inner {
     http_refused: IntCounterVec,
     gauges: Vec<PlainGauge>,
     sources: Mutex<Vec<Arc<Source>>>,
-    use_source: Mutex<Option<UseSource>>,
+    use_sources: Mutex<Vec<UseSource>>,
     datacenter_source: Mutex<Option<DatacenterSource>>,
 }
 
@@ -133,7 +133,7 @@ impl Metrics {
             http_refused: counter(&registry, &HTTP_REFUSED),
             gauges: GAUGES.iter().map(|(_, text)| gauge(&registry, text)).collect(),
             sources: Mutex::new(Vec::new()),
-            use_source: Mutex::new(None),
+            use_sources: Mutex::default(),
             datacenter_source: Mutex::new(None),
             registry,
         };
@@ -235,10 +235,10 @@ impl Metrics {
         self.0.sources.lock().push(Arc::new(Box::new(update)));
     }
 
-    /// Sets the callback that adds what services and hosts use, each time the metrics are read. The rules
+    /// Adds a callback that reports what services and hosts use, each time the metrics are read. The rules
     /// of [`Self::before_reading`] apply.
     pub fn report_use(&self, add: impl Fn(&mut UseSeries) + Send + Sync + 'static) {
-        *self.0.use_source.lock() = Some(Box::new(add));
+        self.0.use_sources.lock().push(Box::new(add));
     }
 
     /// Sets the callback that lists the other datacenters, each time the metrics are read. The rules of
@@ -253,11 +253,11 @@ impl Metrics {
     fn gather(&self) -> Vec<MetricFamily> {
         self.update_gauges();
         let mut families = self.0.registry.gather();
-        if let Some(add) = &*self.0.use_source.lock() {
-            let mut series = UseSeries::new();
+        let mut series = UseSeries::new();
+        for add in &*self.0.use_sources.lock() {
             add(&mut series);
-            families.extend(series.gather());
         }
+        families.extend(series.gather());
         if let Some(list) = &*self.0.datacenter_source.lock() {
             families.extend(datacenters::gather(&list()));
         }

@@ -29,10 +29,12 @@ pub enum UseGauge {
     HostNetwork,
     /// The space on a file system of a host.
     HostDisk,
+    /// The damage that a server has found in its data.
+    DataDamage,
 }
 
 /// The gauges, in the order of [`UseGauge`].
-pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 10] = [
+pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
     (
         UseGauge::ServiceContainers,
         text(
@@ -131,6 +133,16 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 10] = [
             &["host", "path", "state"],
             "bytes",
             "space on the file systems with the data of the Engine and the agent: used, free",
+        ),
+    ),
+    (
+        UseGauge::DataDamage,
+        text(
+            "portolan_data_damage",
+            "consul.data.damage",
+            &["host", "file", "state"],
+            "findings",
+            "damage in this server's data: healing, healed (in the last 24 hours), waiting, disagreement",
         ),
     ),
 ];

@@ -29,6 +29,7 @@ mod session;
 mod snapshot;
 mod table;
 mod tls;
+mod verify;
 mod watch;
 
 pub use catalog::list_nodes;

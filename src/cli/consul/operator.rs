@@ -9,6 +9,7 @@ use cli_base::target::Servers;
 use serde::Deserialize;
 
 use super::autopilot::Autopilot;
+use super::verify::Verify;
 
 /// `operator` for a program that has no subcommands of its own to add.
 pub static OPERATOR_GROUP: Group = Group::of::<Command>();
@@ -41,6 +42,11 @@ pub enum Operator {
     /// Lists and removes the servers in Raft, and transfers leadership.
     #[command(subcommand)]
     Raft(Raft),
+    /// Compares the data of all servers, and has each read its files back.
+    ///
+    /// The servers do both by themselves from time to time. This does it at once, while writes go on. A damaged server
+    /// begins to heal. The exit code is 0 if all is sound, 1 if a server could not be checked, and 2 if damage was found.
+    Verify(Verify),
 }
 
 /// Lists and removes the servers in Raft, and transfers leadership.
@@ -120,6 +126,7 @@ impl Operator {
     pub async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
             Self::Autopilot(autopilot) => autopilot.run(console).await,
+            Self::Verify(verify) => verify.run(console).await,
             Self::Raft(Raft::ListPeers(list)) => list.run(console).await,
             Self::Raft(Raft::RemovePeer(remove)) => remove.run(console).await,
             Self::Raft(Raft::TransferLeader(transfer)) => transfer.run(console).await,

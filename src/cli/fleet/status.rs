@@ -10,7 +10,7 @@ use status::{Problem, Report, Urgency};
 /// Maximum number of problems that the screen shows. `-json` has them all.
 const SHOWN_MAX: usize = 15;
 /// Maximum length of a problem on the screen, in characters.
-const PROBLEM_CHARS_MAX: usize = 400;
+const PROBLEM_CHARS_MAX: usize = 600;
 
 /// Shows whether the cluster is well, and what is wrong, the most urgent first.
 ///
@@ -63,7 +63,11 @@ impl Status {
             print_problems(&problems, console)?;
             let summaries =
                 [report.datacenters_summary(), report.etcd_summary(), report.zookeeper_summary()];
-            let notes = report.slow_servers().into_iter().chain(summaries.into_iter().flatten());
+            let notes = report
+                .healings()
+                .into_iter()
+                .chain(report.slow_servers())
+                .chain(summaries.into_iter().flatten());
             for note in notes.chain(report.backups.clone()).chain(report.local_users()) {
                 console.print(printable(&note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
             }

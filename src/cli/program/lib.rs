@@ -3,6 +3,7 @@
 //! This crate has the commands that start a server or work on its files. It adds those of the crates beside it, which
 //! need no server's code. Start reading in `run.rs`, which finds the command.
 
+mod accept_loss;
 mod agent;
 mod cluster;
 mod docker;

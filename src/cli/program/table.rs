@@ -5,7 +5,7 @@ use cli_base::commands::{Commands, Group, Run, plainly};
 use cli_base::console::Console;
 use cli_base::{completions, program, remote};
 
-use super::{cluster, docker, etcd, recover, validate, zookeeper_import};
+use super::{accept_loss, cluster, docker, etcd, recover, validate, zookeeper_import};
 
 /// The commands of this crate.
 static GROUP: Group = Group::of::<Command>();
@@ -64,6 +64,7 @@ impl Run for Command {
             Self::Etcd(etcd) => etcd.run(console).await,
             Self::Keygen(keygen) => keygen.run(console),
             Self::Operator(Operator::Remote(operator)) => operator.run(console).await,
+            Self::Operator(Operator::AcceptLoss(accept)) => accept.run(console),
             Self::Operator(Operator::Recover(recover)) => recover.run(console).await,
             Self::Validate(validate) => validate.run(console),
             Self::ZooKeeper(import) => plainly(Box::pin(import.run(console)).await, console),
@@ -75,6 +76,7 @@ impl Run for Command {
 enum Operator {
     #[command(flatten)]
     Remote(Box<cli_consul::Operator>),
+    AcceptLoss(accept_loss::AcceptLoss),
     Recover(recover::Recover),
 }
 

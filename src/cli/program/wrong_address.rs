@@ -54,6 +54,7 @@ const LINES: &[&str] = &[
     "operator raft list-peers",
     "operator raft remove-peer -id=a",
     "operator raft transfer-leader",
+    "operator verify",
     "operator autopilot get-config",
     "operator autopilot set-config -min-quorum=1",
     "operator autopilot state",

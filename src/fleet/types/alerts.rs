@@ -12,6 +12,8 @@ pub enum Kind {
     QuorumLost,
     /// The next server that fails takes the quorum with it.
     QuorumAtRisk,
+    /// The servers have different data, and none heals. This and [`Kind::DiskDamaged`] need servers that all know them.
+    ReplicasDiffer,
     /// A host or its Engine doesn't answer.
     HostDown,
     /// Requests don't reach a linked datacenter. Links need servers that all know this kind.
@@ -37,6 +39,8 @@ pub enum Kind {
     UpdateFailed,
     /// A container has ended with an error, and is not started again.
     JobFailed,
+    /// A server has found a damaged file.
+    DiskDamaged,
     /// A file system is nearly full.
     DiskFull,
     /// Most of etcd's quota is used.
@@ -79,7 +83,8 @@ pub struct Subject {
     pub service: String,
     /// The host.
     pub host: String,
-    /// The folder of a disk, the host name of a certificate, another datacenter, a new primary, or the number of a version.
+    /// The folder of a disk, a damaged file, the host name of a certificate, another datacenter,
+    /// a new primary, or the number of a version.
     pub name: String,
 }
 

@@ -170,6 +170,16 @@ pub(super) async fn conditions(call: Call) -> Outcome {
     Ok(call.json(&call.backends.client.server_conditions().await?))
 }
 
+/// `GET /v1/internal/damage`: what is or was wrong with the data of this datacenter's servers.
+pub(super) async fn findings(call: Call) -> Outcome {
+    Ok(call.json(&call.backends.client.data_findings().await?))
+}
+
+/// `PUT /v1/internal/verify`: checks that data at once.
+pub(super) async fn verify(call: Call) -> Outcome {
+    Ok(call.json(&call.backends.client.verify().await?))
+}
+
 /// `GET /v1/operator/autopilot/health`: answers 429 if a server is not healthy.
 pub(super) async fn health(call: Call) -> Outcome {
     let ClusterHealth { servers, healthy, failure_tolerance } = cluster_health(&call).await?;

@@ -518,6 +518,18 @@ static ROUTES: &[Route] = &[
     ),
     operator(
         GET,
+        "/v1/internal/damage",
+        Async(|call| Box::pin(autopilot::findings(call))),
+        "the damage that the servers have found in their data",
+    ),
+    operator(
+        PUT,
+        "/v1/internal/verify",
+        Async(|call| Box::pin(autopilot::verify(call))),
+        "compares the servers' data, and reads their files back",
+    ),
+    operator(
+        GET,
         "/v1/internal/servers",
         Async(|call| Box::pin(autopilot::conditions(call))),
         "which servers have caught up, and how slow their disks and links are",

@@ -11,10 +11,11 @@ use etcd_api::Roster;
 use node::identity;
 use node::lock::FolderLock;
 use serde::{Deserialize, Serialize};
+use server::replica::DataFolder;
 
 use super::error::{MemberError, in_file};
 use super::options::Options;
-use crate::member::{create_private, load_json, save_json};
+use crate::member::{create_private, load_own_file, save_json};
 
 const MEMBER_FILE: &str = "member.json";
 
@@ -62,15 +63,19 @@ impl Folder {
 
     /// Reads the member's file, and checks that the log belongs to it. `None` before the first start.
     pub(super) fn load(&self, options: &Options) -> Result<Option<MemberFile>, MemberError> {
-        let file: Option<MemberFile> = load_json(&self.path.join(MEMBER_FILE))?;
+        let file: Option<MemberFile> = load_own_file(&self.path, MEMBER_FILE)?;
         let log = self.place_log(options.wal_dir.as_deref())?;
         let has_log = fs::read_dir(&log).is_ok_and(|mut files| files.next().is_some());
         let has_started = |file: &MemberFile| {
             file.roster.members.get(&file.id).is_some_and(|own| own.disk.is_some())
         };
+        // The superblock has the vote, so such a member can get its log again.
+        let can_heal = DataFolder::new(&self.path).node().is_some();
         match file {
             None if has_log => Err(MemberError::ForeignData(log)),
-            Some(file) if !has_log && has_started(&file) => Err(MemberError::LostData(file.id)),
+            Some(file) if !has_log && !can_heal && has_started(&file) => {
+                Err(MemberError::LostData(file.id))
+            }
             file => Ok(file),
         }
     }

@@ -85,6 +85,7 @@ pub(super) async fn force_new_cluster(
     {
         return Err(MemberError::ForcedAgain);
     }
+    node::healing::refuse_lost_writes(&folder.path).await?;
     let has_moved = client.is_muted();
     let others = client.rosters_of_others(roster, file.id);
     let incarnation = roster.cluster.incarnation;

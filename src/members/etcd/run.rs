@@ -139,6 +139,9 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     process.tasks.stop(STOP_TIME).await;
     cluster.server.stop().await;
     process.peer_tasks.stop_tasks().await;
+    if ended.is_err() {
+        member::restart_if_healing(&cluster.server.replica)?;
+    }
     ended
 }
 

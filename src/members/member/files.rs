@@ -10,12 +10,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Reads a file, if it exists.
-pub(crate) fn load_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, NodeError> {
+pub(super) fn load_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, NodeError> {
     let read = match fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         read => read.and_then(|text| Ok(serde_json::from_slice(&text)?)),
     };
     read.map_err(|error| NodeError::file(path, &error))
+}
+
+/// Reads the file that says which member a folder belongs to, or else its spare copy.
+pub(crate) fn load_own_file<T: DeserializeOwned>(
+    folder: &Path,
+    name: &str,
+) -> Result<Option<T>, NodeError> {
+    node::healing::mend_file(folder, name, base::spare::IfMissing::Restore)?;
+    load_json(&folder.join(name))
 }
 
 pub(crate) fn save_json(path: &Path, content: &impl Serialize) -> Result<(), NodeError> {

@@ -18,9 +18,11 @@ mod sockets;
 mod stopped;
 
 pub(super) use addresses::AddressBook;
-pub(super) use files::{load_json, move_if_present, save_json};
+pub(super) use files::{load_own_file, move_if_present, save_json};
 pub(super) use lineage::{begin_incarnation, is_majority, keep_only, replaces};
-pub(super) use process::{block_on, create_private, gate_entry, stop_signal, wait_for_end};
+pub(super) use process::{
+    block_on, create_private, gate_entry, restart_if_healing, stop_signal, wait_for_end,
+};
 pub(super) use replica::{Dialler, default_options, replace_roster};
 pub(super) use sockets::{Stream, accept_all, is_free_here, open_port, resolve};
 pub use stopped::{SnapshotError, save_etcd_snapshot, save_zookeeper_snapshot};

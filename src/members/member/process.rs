@@ -9,7 +9,7 @@ use agent::raise_open_files_limit;
 use base::lifecycle::Tasks;
 use base::model::{Member, MemberStatus, VERSION_TAG};
 use node::signals::{Received, Signals};
-use node::{NodeError, runtimes};
+use node::{NodeError, healing, runtimes};
 use server::replica::Replica;
 use tokio::runtime::{Handle, Runtime};
 
@@ -42,6 +42,15 @@ pub(crate) async fn wait_for_end(
         () = tasks[1].failed() => None,
     };
     Err(NodeError::Fault(fault.unwrap_or_else(|| "a task has panicked".to_owned())))
+}
+
+/// Starts this process again if its replica has stopped for damage which that heals. Returns only otherwise.
+pub(crate) fn restart_if_healing(replica: &Replica) -> Result<(), NodeError> {
+    if replica.heals_by_restart() {
+        Err(healing::start_again(healing::HEALS_DAMAGE))
+    } else {
+        Ok(())
+    }
 }
 
 /// Creates a folder that other users can't enter, and its parents. They outlast a loss of power.

@@ -12,7 +12,7 @@ use etcd_api::transfer::write_snapshot;
 use etcd_v3::Keyspace;
 use node::NodeError;
 use node::lock::FolderLock;
-use server::replica::{RecoverError, read_copy};
+use server::replica::{DataFolder, RecoverError, read_copy};
 use snapshot::pack_tree;
 use zookeeper_tree::Tree;
 
@@ -27,6 +27,8 @@ pub enum SnapshotError {
     LogApart(PathBuf),
     #[error("{} has no log; expected the folder `portolan-log` in dataLogDir, or `portolan` in --wal-dir", .0.display())]
     NoLog(PathBuf),
+    #[error("{0}")]
+    Damaged(String),
     #[error(transparent)]
     File(#[from] NodeError),
     #[error(transparent)]
@@ -94,10 +96,25 @@ async fn save<M: Machine, T>(
     let copy = scratch.path().join("copy");
     super::create_private(&copy.join("raft"))?;
     copy_all(log.unwrap_or(&own_log), &copy.join("raft/log"))?;
-    for name in ["raft/snapshots", "state"] {
+    for name in ["raft/snapshots", "state"].into_iter().filter(|name| folder.join(name).exists()) {
         copy_all(&folder.join(name), &copy.join(name))?;
     }
+    for name in DataFolder::RECORDS.into_iter().filter(|name| folder.join(name).exists()) {
+        copy_all(&folder.join(name), &copy.join(name))?;
+    }
+    if DataFolder::new(folder).is_loss_accepted() {
+        DataFolder::new(&copy).accept_loss().map_err(in_file(&copy))?;
+        DataFolder::new(folder).forget_acceptance().map_err(in_file(folder))?;
+    }
     drop(lock);
+
+    // The advice in the error must name the folder that stays.
+    let of_original = |error: NodeError| {
+        error.to_string().replace(&*copy.to_string_lossy(), &folder.to_string_lossy())
+    };
+    node::healing::refuse_lost_writes(&copy)
+        .await
+        .map_err(|error| SnapshotError::Damaged(of_original(error)))?;
     let saved = read_copy(&copy, |machine: &M| {
         let file = AtomicFile::new(target).private().through(scratch.path().join("backup"));
         file.write_with(&mut |file| write(machine, file)).map(|()| summarize(machine))

@@ -1,4 +1,4 @@
-//! The socket `admin.sock` in the data folder, through which its owner saves and replaces the tree.
+//! The socket `admin.sock` in the data folder, through which its owner saves, replaces and verifies the tree.
 
 use std::fs::File;
 use std::io;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, RawQuery, State};
 use axum::http::StatusCode;
-use axum::routing::get;
+use axum::routing::{get, put};
 use base::model::SpaceRefusal;
 use base::space::{Machine as _, Replicated as _};
 use bytes::Bytes;
@@ -38,6 +38,7 @@ pub(super) async fn serve(folder: PathBuf, replica: Replica) {
         )?;
         let routes = Router::new()
             .route("/v1/internal/zookeeper/tree", get(save).put(replace))
+            .route("/v1/internal/verify", put(verify))
             .fallback(|| async { (StatusCode::NOT_FOUND, ONLY_ROUTE) });
         axum::serve(
             listener,
@@ -49,6 +50,14 @@ pub(super) async fn serve(folder: PathBuf, replica: Replica) {
     if let Err(error) = ended {
         tracing::warn!(%error, "cannot open admin.sock, so this server takes no import and gives no backup");
     }
+}
+
+async fn verify(State(replica): State<Replica>) -> Result<String, Failure> {
+    let verified = replica
+        .verify()
+        .await
+        .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    Ok(serde_json::json!(verified).to_string())
 }
 
 /// With `?stale`, this needs no quorum.

@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use base::time;
 use node::lock::FolderLock;
 use serde::{Deserialize, Serialize};
+use server::replica::DataFolder;
 
 use super::error::{MemberError, in_file};
 use super::founding::Acceptor;
 use super::line::{Endpoint, Lines};
 use super::options::Options;
 use super::roster::Roster;
-use crate::member::{create_private, load_json, move_if_present, save_json};
+use crate::member::{create_private, load_own_file, move_if_present, save_json};
 
 const SERVER_FILE: &str = "server.json";
 const MARKER_FILE: &str = "initialize";
@@ -91,7 +92,7 @@ impl Folder {
         let path = options.data_dir.join("portolan");
         create_private(&path.join("raft"))?;
         let folder = Self { _lock: FolderLock::take(&path)?, path };
-        let mut stored: Option<ServerFile> = load_json(&folder.path.join(SERVER_FILE))?;
+        let mut stored: Option<ServerFile> = load_own_file(&folder.path, SERVER_FILE)?;
         if let Some(file) = &mut stored {
             folder.set_aside_if_pending(options, file)?;
         }
@@ -115,7 +116,7 @@ impl Folder {
         create_private(&aside)?;
         file.history.pending = None;
         save_json(&aside.join(SERVER_FILE), file)?;
-        for part in ["raft", "state"].into_iter().filter(|part| !aside.join(part).exists()) {
+        for part in DataFolder::NAMES.into_iter().filter(|part| !aside.join(part).exists()) {
             move_if_present(&self.path.join(part), &aside.join(part))?;
         }
         if options.log_dir != options.data_dir {
@@ -145,9 +146,11 @@ impl Folder {
         {
             return Err(MemberError::LogElsewhere { found, wanted });
         }
+        // The superblock has the vote, so such a server can get its log again.
+        let can_heal = DataFolder::new(&self.path).node().is_some();
         match file {
             None if !names_in(&wanted)?.is_empty() => return Err(MemberError::ForeignLog(wanted)),
-            Some(file) if file.roster.is_some() && names_in(&wanted)?.is_empty() => {
+            Some(file) if file.roster.is_some() && !can_heal && names_in(&wanted)?.is_empty() => {
                 return Err(MemberError::LostLog { log: wanted, folder: self.path.clone() });
             }
             _ => create_private(&wanted)?,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base::model::SERVER_VERSION;
 use base::time;
+use server::replica::DataFolder;
 use tokio::time::sleep;
 
 use super::duties::PAUSE;
@@ -129,6 +130,7 @@ impl LocalServer {
             }
             sleep(PAUSE).await;
         }
+        node::healing::refuse_lost_writes(&self.folder.path).await?;
         self.replace_ensemble(Reason::Unlisted)
     }
 
@@ -297,7 +299,14 @@ impl RosterEnsemble {
                 && self.local.reconfigured_lines().is_none(),
             has_seen_end: self.is_up_to_date.load(Ordering::Relaxed) && !options.needs_marker,
         };
-        match situation.decide() {
+        let is_damaged = || DataFolder::new(&self.local.folder.path).unhealed_damage().is_some();
+        let decision = match situation.decide() {
+            Decision::Replace(reason) if reason != Reason::Forced && is_damaged() => {
+                Decision::AskOperator
+            }
+            decision => decision,
+        };
+        match decision {
             Decision::Wait => {}
             Decision::Yield(id) => self.local.warn(&format!(
                 "the file force-new-ensemble has no effect here while server.{id} answers, whose log is newer or which has the file too"

@@ -127,6 +127,9 @@ async fn run_replica(
     log.silence_openraft();
     ensemble.server.stop().await;
     peers.tasks.stop_tasks().await;
+    if ended.is_err() {
+        member::restart_if_healing(&ensemble.server.replica)?;
+    }
     ended
 }
 
@@ -144,8 +147,9 @@ async fn serve_clients(ensemble: &Arc<RosterEnsemble>, tasks: &Tasks) -> Result<
     let opened = ports.map(|port| {
         keep_open(local, &port.endpoint, &runtime, |socket| api.listen(socket, port.tls.clone()))
     });
-    let pages =
-        join_all(local.options.web_ports.iter().map(|port| web::serve(local, port, &api, tasks)));
+    let pages = join_all(
+        local.options.web_ports.iter().map(|port| web::serve(ensemble, port, &api, tasks)),
+    );
     tokio::try_join!(try_join_all(opened), async { Ok(pages.await) }).map(drop)
 }
 

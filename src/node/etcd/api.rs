@@ -20,8 +20,11 @@ pub fn start_api(
     server::LOG_SYNCS.observe(etcd_api::record_log_sync);
     server::store::DATABASE_WRITES.observe(etcd_api::record_state_write);
     // The agent's other metrics name services and hosts, and may need a token.
-    let is_of_process =
-        |line: &&str| line.split(' ').take(3).any(|word| word.starts_with("process_"));
+    let is_of_process = |line: &&str| {
+        line.split(' ')
+            .take(3)
+            .any(|word| word.starts_with("process_") || word.starts_with("portolan_data_damage"))
+    };
     let backends = Backends {
         v3: Arc::new(replica.space::<etcd_v3::Keyspace>()),
         v2: Arc::new(replica.space::<etcd_v2::Tree>()),

@@ -20,6 +20,7 @@ use super::age::StateAge;
 use super::autopilot::{self, BootstrapPromise, FailedSince, Health, Leavers};
 use super::board::Board;
 use super::clock::Clock;
+use super::comparison::Comparisons;
 use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::links::LinkState;
@@ -58,6 +59,7 @@ pub(super) struct Inner {
     pub(super) renewals: Renewals,
     pub(super) promises: Promises,
     pub(super) board: Board,
+    pub(super) comparisons: Comparisons,
     pub(super) options: Options,
     pub(super) node: NodeId,
     /// The permits for writes.
@@ -96,6 +98,7 @@ impl Replica {
             renewals: Renewals::default(),
             promises: Promises::default(),
             board: Board::default(),
+            comparisons: Comparisons::default(),
             options,
             node,
             writes: Semaphore::new(limits::WRITES_IN_FLIGHT_MAX),
@@ -289,13 +292,22 @@ impl Replica {
         let servers = &self.inner.raft.now().peers;
         let alone = servers.keys().all(|node| *node == self.inner.node);
         let begins = self.is_bootstrapped() || self.inner.options.expect == 1;
-        alone && begins && self.cluster().is_none()
+        alone
+            && begins
+            && !self.is_refilling()
+            && !self.inner.has_lost_cluster()
+            && self.cluster().is_none()
     }
 
     /// The reason why this node must stop: its disk has failed or its data is damaged. `None` as
     /// long as there is no such fault.
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.inner.raft.fault()
+    }
+
+    /// Whether the [`Replica::fault`] is damage that the next start heals.
+    pub fn heals_by_restart(&self) -> bool {
+        self.inner.raft.heals_by_restart()
     }
 
     /// Transfers leadership and stops. Everything that was applied is then on disk.

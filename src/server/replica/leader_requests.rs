@@ -22,6 +22,7 @@ use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::handle::Inner;
+use super::inspection::{Inspected, Inspection};
 use super::promises::{self, Holder};
 use super::{autopilot, renewals};
 
@@ -53,6 +54,8 @@ pub(super) enum LeaderRequest {
     Conditions,
     /// Asks for a promise that these sessions of ZooKeeper last for another timeout.
     KeepAlive(Vec<i64>),
+    /// A request about damage, for any server that has [`Feature::Healing`].
+    Inspect(Inspection),
 }
 
 /// The leader's answer.
@@ -75,6 +78,8 @@ pub(super) enum LeaderResponse {
     Posts(Posts),
     /// The conditions of all servers.
     Conditions(ServerConditions),
+    /// The answer to [`LeaderRequest::Inspect`].
+    Inspected(Inspected),
 }
 
 impl LeaderResponse {
@@ -87,7 +92,8 @@ impl LeaderResponse {
 
 impl Inner {
     /// Carries out a request if this server leads, and otherwise returns
-    /// [`LeaderResponse::NotLeader`]. Any server answers [`LeaderRequest::Bootstrap`].
+    /// [`LeaderResponse::NotLeader`]. Any server answers [`LeaderRequest::Bootstrap`] and
+    /// [`LeaderRequest::Inspect`].
     ///
     /// Some rare requests have large futures. They are boxed, because otherwise the future of every
     /// write would be as large.
@@ -95,6 +101,9 @@ impl Inner {
         match request {
             LeaderRequest::Bootstrap(servers) => {
                 LeaderResponse::Flag(self.agrees_to_bootstrap(&servers))
+            }
+            LeaderRequest::Inspect(request) => {
+                LeaderResponse::Inspected(self.inspect(request).await)
             }
             _ if !self.raft.leader().1 => LeaderResponse::NotLeader,
             LeaderRequest::Write(command) => self.propose(command).await,
@@ -256,6 +265,7 @@ mod tests {
             LeaderRequest::Posts(0),
             LeaderRequest::Conditions,
             LeaderRequest::KeepAlive(Vec::new()),
+            LeaderRequest::Inspect(Inspection::Findings),
         ];
         for (number, request) in (0..).zip(&requests) {
             assert_eq!(codec::encode(request)[1], number, "{request:?}");

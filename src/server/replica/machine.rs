@@ -13,7 +13,7 @@ use base::model::{Topic, Written};
 use base::telemetry::Metrics;
 use base::time;
 use bytes::Bytes;
-use raft::{CheckpointJob, Entry, Fault, StateMachine};
+use raft::{CheckpointJob, Entry, Fault, ReadBackJob, StateMachine};
 
 use super::access::Access;
 use crate::store::Store;
@@ -88,6 +88,14 @@ impl StateMachine for Machine {
         self.store.restore(dir, position).map_err(fault)?;
         self.publish(&[Topic::All]);
         Ok(())
+    }
+
+    fn read_back(&mut self) -> ReadBackJob {
+        self.store.read_back()
+    }
+
+    fn rewrite(&mut self) -> Result<(), Fault> {
+        self.store.rewrite().map_err(fault)
     }
 }
 

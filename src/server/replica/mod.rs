@@ -5,7 +5,7 @@
 //! forwarded to the leader (`write`), so that no client is ever redirected. The leader also has
 //! other duties: it advances the cluster time, expires sessions and lock delays (`leader`), and
 //! keeps Raft's membership and the catalog in line with the cluster members (`autopilot`). It alone has
-//! what hosts post without the log (`board`).
+//! what hosts post without the log (`board`). It also compares the replicas (`comparison`).
 //!
 //! Start reading at [`Replica`], then `requests`, `write` and `read`.
 //!
@@ -22,12 +22,16 @@ mod age;
 mod autopilot;
 mod board;
 mod clock;
+mod comparison;
 mod consensus;
 mod explicit;
+mod files;
+mod findings;
 mod foreign_answers;
 mod gate;
 mod handle;
 mod inbound;
+mod inspection;
 mod leader;
 mod leader_requests;
 mod links;
@@ -47,14 +51,16 @@ mod start;
 mod tests;
 #[cfg(test)]
 mod toolkit_tests;
+mod verdict;
 mod write;
 
 pub use self::access::{Invitation, NodeReport, NodesReport, Survey};
 pub use client::{ClusterStatus, Digest, Request, Response, SendError, ServerClientOptions};
 pub use consensus::Consensus;
 pub use explicit::{ExplicitReplica, Reachability, WantedServer};
+pub use files::find_lost_writes;
 pub use handle::Replica;
-pub use raft::{Peer, Sync, Timeouts};
+pub use raft::{Damage, DataFolder, Peer, Sync, Timeouts};
 pub use recover::{
     RaftServer, RecoverError, RecoverMode, RecoverOptions, RecoveryReport, read_copy, recover,
 };

@@ -27,6 +27,8 @@ const AGAIN_AFTER: Duration = Duration::from_mins(1);
 enum Missing {
     Leader,
     Server(NodeId),
+    /// The servers that have what it has lost.
+    Witness,
     /// Its own disk, in good time.
     Disk,
 }
@@ -70,6 +72,10 @@ pub(super) async fn log_outages(inner: Arc<Inner>, mut shutdown: Shutdown) {
         }
         let mut missing = missing(&inner);
         missing.extend((inner.raft.timeouts().sync >= limits::SLOW_SYNC).then_some(Missing::Disk));
+        missing.extend(
+            (inner.raft.waiting().is_some() || inner.has_lost_cluster())
+                .then_some(Missing::Witness),
+        );
         for (what, lasted) in outages.due(&missing, time::now()) {
             log(&inner, what, lasted.as_secs());
         }
@@ -94,6 +100,11 @@ fn log(inner: &Inner, what: Missing, seconds: u64) {
     match what {
         Missing::Leader => {
             tracing::warn!(seconds, "this server reaches no leader that has a quorum");
+        }
+        Missing::Witness => {
+            for finding in inner.own_findings().iter().filter(|finding| finding.needs_operator()) {
+                tracing::warn!("{finding}");
+            }
         }
         Missing::Disk => {
             let (sync, folder) = (inner.raft.timeouts().sync, inner.options.dir.display());

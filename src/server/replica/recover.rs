@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use base::space::Machine;
 use raft::{NodeId, Peer, Recovery, StateMachine as _};
 
+use super::files::Files;
 use super::start::{StartError, open_state_machine};
 use crate::store::Store;
 
@@ -83,7 +84,7 @@ pub enum RecoverError {
 /// [`RecoverError`] if a survivor is not in the membership, if this server is not among the
 /// survivors, or if the disk fails.
 pub async fn recover(options: &RecoverOptions, id: &str) -> Result<RecoveryReport, RecoverError> {
-    let recovery = Recovery::open(&options.data_dir.join("raft")).await.map_err(fault)?;
+    let recovery = Recovery::of(Files::of_stopped(&options.data_dir).await?.storage);
     let report = recover_log(&recovery, options, id).await;
     recovery.close().await;
     report
@@ -98,7 +99,7 @@ pub async fn read_copy<M: Machine, T>(
     copy: &Path,
     read: impl FnOnce(&M) -> T,
 ) -> Result<T, RecoverError> {
-    let recovery = Recovery::open(&copy.join("raft")).await.map_err(fault)?;
+    let recovery = Recovery::of(Files::of_stopped(copy).await?.storage);
     let applied = apply_log(&recovery, copy).await;
     recovery.close().await;
     applied?;

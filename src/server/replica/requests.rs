@@ -44,6 +44,8 @@ impl Replica {
             }
             Request::Health => Response::Health(Box::pin(self.health()).await?),
             Request::Conditions => Response::Conditions(Box::pin(self.conditions()).await?),
+            Request::Findings => Response::Findings(Box::pin(self.findings()).await),
+            Request::Verify => Response::Verified(Box::new(Box::pin(self.verify()).await?)),
             Request::Digest => Response::Digest(self.digest().await),
             Request::Enrol(own) => {
                 Response::Enrolled(Box::new(Box::pin(self.inner.enrol_itself(&own)).await?))
@@ -103,6 +105,10 @@ impl Backend for Replica {
 
     fn leader_changed(&self) -> BoxFuture<'_, ()> {
         Replica::leader_changed(self).boxed()
+    }
+
+    fn has_findings(&self) -> bool {
+        true
     }
 
     fn supports(&self, feature: Feature) -> bool {

@@ -15,11 +15,13 @@ use tokio::sync::{mpsc, watch};
 use super::access::{Access, follow_identity};
 use super::age;
 use super::autopilot;
+use super::files::Files;
 use super::handle::Replica;
 use super::inbound::RequestHandler;
 use super::leader;
 use super::machine::{Machine, Replaced};
 use super::outages;
+use super::{comparison, findings};
 use crate::store::Store;
 use crate::watch::Hub;
 
@@ -149,7 +151,8 @@ pub(super) async fn start_managed(
         Management::Autopilot(access) => (true, access.map(|access| *access)),
         Management::Explicit => (false, None),
     };
-    let (store, view) = Store::open(&options.dir.join("state"))?;
+    let Files { storage, store, view } =
+        Files::open(&options.dir, raft_options(&options), &options.runtime).await?;
     let (identity, acl) = access.unzip();
     let has_identity = identity.is_some();
     let access = Arc::new(Access::new(view.clone(), identity, acl.unwrap_or_default()));
@@ -159,7 +162,7 @@ pub(super) async fn start_managed(
     let metrics = options.metrics.clone();
     let machine = Machine::new(store, hub.clone(), replaced.clone(), metrics, Arc::clone(&access));
     let inbound: Arc<dyn raft::Inbound> = Arc::clone(&handler) as Arc<dyn raft::Inbound>;
-    let raft = start_raft(&options, listener, machine, inbound).await?;
+    let raft = start_raft(storage, &options, listener, machine, inbound).await?;
     let replica = Replica::new(raft, (view, hub, replaced), access, options, members);
     handler.open(&replica.inner);
     let inner = &replica.inner;
@@ -170,6 +173,8 @@ pub(super) async fn start_managed(
     }
     tasks.spawn(age::run_barriers(Arc::clone(inner), tasks.shutdown()));
     tasks.spawn(outages::log_outages(Arc::clone(inner), tasks.shutdown()));
+    tasks.spawn_until_shutdown(comparison::run(Arc::clone(inner)));
+    findings::register_gauge(inner);
     if has_identity {
         tasks.spawn_until_shutdown(follow_identity(Arc::clone(inner)));
     }
@@ -189,6 +194,7 @@ pub fn open_state_machine(dir: &Path) -> Result<impl raft::StateMachine + use<>,
 
 /// Starts Raft and its listener on the runtime for Raft.
 async fn start_raft(
+    storage: raft::Storage,
     options: &Options,
     listener: Listener,
     machine: Machine,
@@ -198,7 +204,7 @@ async fn start_raft(
     let started = options.runtime.spawn(async move {
         let listener =
             listener.moved_here().map_err(|error| raft::Fault(format!("listener: {error}")))?;
-        Raft::start(raft_options, listener, machine, inbound).await
+        Raft::start_on(storage, raft_options, listener, machine, inbound).await
     });
     Ok(started.await.map_err(|error| raft::Fault(format!("start: {error}")))??)
 }

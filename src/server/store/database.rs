@@ -158,6 +158,31 @@ impl Database {
         Ok(Self::Rocks(db))
     }
 
+    /// Opens the files in a folder without changing them, also while they are in use.
+    pub(crate) fn open_read_only(path: &Path) -> Result<Self, Failure> {
+        #[cfg(feature = "sim")]
+        if super::memory::is_on() {
+            return Ok(Self::Memory(Memory::find(path)?));
+        }
+        let mut options = options();
+        options.create_if_missing(false);
+        Ok(Self::Rocks(DB::open_for_read_only(&options, path, false)?))
+    }
+
+    /// Runs `read` while the database deletes none of its files.
+    pub(crate) fn with_lasting_files<T>(&self, read: impl FnOnce() -> T) -> Result<T, Failure> {
+        match self {
+            Self::Rocks(db) => {
+                db.disable_file_deletions()?;
+                let result = read();
+                db.enable_file_deletions()?;
+                Ok(result)
+            }
+            #[cfg(feature = "sim")]
+            Self::Memory(_) => Ok(read()),
+        }
+    }
+
     /// An empty batch of changes.
     pub(crate) fn changes(&self) -> Changes {
         match self {

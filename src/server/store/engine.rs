@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use base::codec;
 use base::model::{KvEntry, Space};
@@ -76,8 +77,12 @@ impl Batch {
 
 /// An open database.
 pub(crate) struct Engine {
-    db: Database,
-    path: PathBuf,
+    pub(super) db: Database,
+    pub(super) path: PathBuf,
+    /// Whether the store has gone on in another folder, and may remove this one.
+    pub(super) is_replaced: AtomicBool,
+    /// Damage that only a checkpoint meets, such as that of the file with the options.
+    pub(super) checkpoint_damage: OnceLock<Fault>,
 }
 
 impl std::fmt::Debug for Engine {
@@ -93,8 +98,13 @@ impl Engine {
     ///
     /// [`Fault`] if the disk fails, or if the database is damaged or in another format.
     pub(crate) fn open(path: &Path) -> Result<Self, Fault> {
-        let db = Database::open(path).map_err(|error| Fault::at("open", path, error))?;
-        let engine = Self { db, path: path.to_owned() };
+        let db = Database::open(path).map_err(|error| Fault::of_database("open", path, &error))?;
+        let engine = Self {
+            db,
+            path: path.to_owned(),
+            is_replaced: AtomicBool::new(false),
+            checkpoint_damage: OnceLock::new(),
+        };
         match engine.get::<u32>(FORMAT_ROW)? {
             Some(FORMAT | FORMAT_WITH_SPACES | FORMAT_WITH_ZOOKEEPER) => {}
             Some(other) => {
@@ -108,7 +118,7 @@ impl Engine {
                 first.put(FORMAT_ROW, &codec::encode(&FORMAT));
                 engine.put(first)?;
             }
-            None => return Err(Fault::at("open", path, "it has rows, but no format number")),
+            None => return Err(Fault::damaged(path, "it has rows, but no format number")),
         }
         Ok(engine)
     }
@@ -123,7 +133,7 @@ impl Engine {
         let mut tables = Tables::default();
         let (mut keys, mut replaced) = (Vec::new(), Vec::new());
         let mut rows = self.db.rows_from(SPACES_RANGE.start);
-        while let Some((name, bytes)) = rows.next().map_err(|error| self.read_fault(error))? {
+        while let Some((name, bytes)) = rows.next().map_err(|error| self.read_fault(&error))? {
             if name < SPACES_RANGE.end {
                 let fault = |why| Fault::at("read", &self.path, format!("row {name:02x?}: {why}"));
                 tables.spaces.load(name, bytes).map_err(fault)?;
@@ -137,7 +147,7 @@ impl Engine {
             replaced.extend(tables.replaced_row(&row));
             if !tables.load(row, record) {
                 let why = format!("the record that row {name:02x?} belongs to is missing");
-                return Err(Fault::at("read", &self.path, why));
+                return Err(Fault::damaged(&self.path, why));
             }
         }
         drop(rows);
@@ -164,15 +174,15 @@ impl Engine {
 
     fn is_empty(&self) -> Result<bool, Fault> {
         let mut rows = self.db.rows_from(&[]);
-        rows.next().map(|first| first.is_none()).map_err(|error| self.read_fault(error))
+        rows.next().map(|first| first.is_none()).map_err(|error| self.read_fault(&error))
     }
 
-    fn read_fault(&self, error: Failure) -> Fault {
-        Fault::at("read", &self.path, error)
+    fn read_fault(&self, error: &Failure) -> Fault {
+        Fault::of_database("read", &self.path, error)
     }
 
     fn get<T: serde::de::DeserializeOwned>(&self, name: &[u8]) -> Result<Option<T>, Fault> {
-        let found = self.db.get(name).map_err(|error| self.read_fault(error))?;
+        let found = self.db.get(name).map_err(|error| self.read_fault(&error))?;
         found.map(|bytes| encoding::parse(name, &bytes)).transpose()
     }
 
@@ -204,22 +214,13 @@ impl Engine {
                 set(name, Some(&value));
             });
         });
-        written.map_err(|error| Fault::at("write", &self.path, error))
+        written.map_err(|error| Fault::of_database("write", &self.path, &error))
     }
 
-    /// Writes the log position without any rows.
-    ///
-    /// # Errors
-    ///
-    /// [`Fault`] if the disk fails.
-    pub(crate) fn write_position(&self, position: &Bytes) -> Result<(), Fault> {
-        let mut changes = self.db.changes();
-        changes.put(POSITION_ROW, &codec::encode(position));
-        self.put(changes)
-    }
-
-    fn put(&self, changes: Changes) -> Result<(), Fault> {
-        self.db.write(changes, |_| ()).map_err(|error| Fault::at("write", &self.path, error))
+    pub(super) fn put(&self, changes: Changes) -> Result<(), Fault> {
+        self.db
+            .write(changes, |_| ())
+            .map_err(|error| Fault::of_database("write", &self.path, &error))
     }
 
     /// Makes all written changes durable.
@@ -242,6 +243,12 @@ impl Engine {
     pub(crate) fn checkpoint(&self, to: &Path) -> Result<Bytes, Fault> {
         failpoint!("checkpoint.make.before", Fault::new);
         let made = self.db.checkpoint(to, POSITION_ROW);
+        if let Err(error) = &made {
+            let fault = Fault::of_database("read", &self.path, error);
+            if fault.damage.is_some() {
+                self.checkpoint_damage.get_or_init(|| fault);
+            }
+        }
         let found = made.map_err(|error| Fault::at("write checkpoint", to, error))?;
         failpoint!("checkpoint.make.after");
         found.map_or(Ok(Bytes::new()), |bytes| encoding::parse(POSITION_ROW, &bytes))

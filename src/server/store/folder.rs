@@ -37,25 +37,56 @@ impl Folders {
             Ok(text) => folders.number = parse(&pointer, &text)?,
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 if !folders.other_folders(None)?.is_empty() {
-                    return Err(Fault::at(
-                        "read",
+                    return Err(Fault::damaged(
                         &pointer,
                         "the file is missing, but there are states in its folder",
                     ));
                 }
                 folders.write_pointer(0)?;
             }
-            Err(error) => return Err(Fault::at("read", &pointer, error)),
+            Err(error) => return Err(Fault::of_io(&pointer, &error)),
         }
         // The first state folder is created after the pointer file that names it. All later state
         // folders are created before the pointer file changes.
         let missing = !folders.path().exists();
         if missing && (folders.number > 0 || !folders.other_folders(None)?.is_empty()) {
             let why = format!("it names {}, which does not exist", folders.path().display());
-            return Err(Fault::at("read", &pointer, why));
+            return Err(Fault::damaged(&pointer, why));
+        }
+        // Without its own pointer file, RocksDB would begin anew and delete the tables.
+        let own_pointer = folders.path().join(POINTER);
+        if !missing
+            && !own_pointer.exists()
+            && names(&folders.path())?.iter().any(|name| is_table(name.as_ref()))
+        {
+            return Err(Fault::damaged(&own_pointer, "it is missing"));
         }
         folders.sweep()?;
         Ok(folders)
+    }
+
+    /// The folder that the pointer file in `root` names. This changes nothing.
+    pub(crate) fn named_in(root: &Path) -> Result<PathBuf, Fault> {
+        let pointer = root.join(POINTER);
+        let text = fs::read_to_string(&pointer).map_err(|error| Fault::of_io(&pointer, &error))?;
+        Ok(Self { root: root.to_owned(), number: parse(&pointer, &text)? }.path())
+    }
+
+    /// Checks that the next start would find the current folder.
+    pub(crate) fn read_back(&self) -> Result<(), Fault> {
+        if Self::named_in(&self.root)? == self.path() {
+            return Ok(());
+        }
+        Err(Fault::damaged(&self.root.join(POINTER), "it names another state"))
+    }
+
+    /// Creates the next folder, without files.
+    pub(crate) fn create_next(&self) -> Result<PathBuf, Fault> {
+        let next = self.folder(self.number + 1);
+        remove(&next)?;
+        fs::create_dir_all(&next).map_err(|error| Fault::at("create", &next, error))?;
+        sync(&self.root)?;
+        Ok(next)
     }
 
     /// The current folder.
@@ -72,9 +103,7 @@ impl Folders {
     ///
     /// [`Fault`] if the disk fails.
     pub(crate) fn adopt(&self, from: &Path) -> Result<PathBuf, Fault> {
-        let next = self.folder(self.number + 1);
-        remove(&next)?;
-        fs::create_dir(&next).map_err(|error| Fault::at("create", &next, error))?;
+        let next = self.create_next()?;
         for name in names(from)? {
             if name.starts_with("LOG") || name == "LOCK" {
                 continue;
@@ -87,7 +116,6 @@ impl Folders {
             sync(&new)?;
         }
         sync(&next)?;
-        sync(&self.root)?;
         Ok(next)
     }
 
@@ -143,7 +171,7 @@ fn is_table(file: &Path) -> bool {
 /// Reads the number of the current folder from the text of the pointer file.
 fn parse(pointer: &Path, text: &str) -> Result<u64, Fault> {
     let number = text.trim_end().strip_prefix(PREFIX).and_then(|number| number.parse().ok());
-    number.ok_or_else(|| Fault::at("read", pointer, format!("{text:?} is not the name of a state")))
+    number.ok_or_else(|| Fault::damaged(pointer, format!("{text:?} is not the name of a state")))
 }
 
 /// The names of all files in a folder, in order.

@@ -14,6 +14,7 @@ use super::apply;
 use super::engine::{Batch, Engine};
 use super::fault::Fault;
 use super::folder::Folders;
+use super::image::{Image, ImageOrder};
 use super::persist::{Persister, Ticket};
 use super::spaces::{Notifier, Spaces};
 use super::step::{Journal, Step};
@@ -43,6 +44,9 @@ pub struct Store {
     applied: Arc<Mutex<Option<Bytes>>>,
     durable: Arc<Mutex<Durable>>,
     notifier: Notifier,
+    image_order: Arc<ImageOrder>,
+    /// Damage that the persister has met, and that no read-back has reported yet.
+    unreported: Option<Fault>,
 }
 
 /// The newest log position whose state survives a crash.
@@ -79,18 +83,26 @@ impl Store {
         let notifier = Notifier::default();
         notifier.publish(&tables.spaces);
         let tables = Arc::new(RwLock::new(tables));
+        let changes = Arc::default();
+        let applied = Arc::new(Mutex::new(position.clone()));
+        let view = View::new(
+            Arc::clone(&tables),
+            Arc::clone(&changes),
+            Arc::clone(&applied),
+            notifier.clone(),
+        );
         let store = Self {
             persister: Persister::start(Arc::clone(&engine), Arc::clone(&tables))?,
             folders,
             engine,
-            tables: Arc::clone(&tables),
-            changes: Arc::default(),
-            applied: Arc::new(Mutex::new(position.clone())),
+            tables,
+            changes,
+            applied,
             durable: Arc::new(Mutex::new(Durable { ticket: 0, position })),
-            notifier: notifier.clone(),
+            notifier,
+            image_order: Arc::clone(&view.image_order),
+            unreported: None,
         };
-        let view =
-            View::new(tables, Arc::clone(&store.changes), Arc::clone(&store.applied), notifier);
         Ok((store, view))
     }
 
@@ -124,6 +136,7 @@ impl Store {
         let mut replies = Vec::with_capacity(envelopes.len());
         for envelope in &envelopes {
             replies.push(apply::apply(Step::begin(&mut tables, &mut journal), envelope));
+            self.image_order.serve(&envelope.renewals, &tables);
             #[cfg(test)]
             super::invariants::check_all(&tables);
         }
@@ -138,7 +151,7 @@ impl Store {
         let batch = batch(&tables, &mut journal, position);
         drop(tables);
         failpoint!("store.apply.before_persist", Fault::new);
-        self.persister.send(batch)?;
+        self.persister.send(batch).or_else(|fault| self.survive(fault))?;
         Ok(Applied { replies, changes: journal.topics.into_iter().collect(), index })
     }
 
@@ -177,13 +190,13 @@ impl Store {
     pub fn restore(&mut self, dir: &Path, position: Bytes) -> Result<(), Fault> {
         // The persister may still be removing keys from the tables that will be replaced.
         let (queue, ticket) = self.persister.barrier();
-        queue.wait(ticket)?;
+        queue.wait(ticket).or_else(|fault| self.survive(fault))?;
         let next = self.folders.adopt(dir)?;
         failpoint!("restore.adopt.after", Fault::new);
         let engine = Arc::new(Engine::open(&next)?);
         let (tables, inside) = engine.load()?;
         if inside.as_ref() != Some(&position) {
-            engine.write_position(&position)?;
+            return Err(Fault::damaged(dir, "it has another log position than its snapshot"));
         }
         engine.flush()?;
         let persister = Persister::start(Arc::clone(&engine), Arc::clone(&self.tables))?;
@@ -193,16 +206,58 @@ impl Store {
 
         let mut shown = self.tables.write();
         let replaced = std::mem::replace(&mut *shown, tables);
-        *self.applied.lock() = Some(position.clone());
+        *self.applied.lock() = Some(position);
         self.changes.fetch_add(1, Ordering::Relaxed);
         self.notifier.publish(&shown.spaces);
         drop(shown);
         drop(replaced);
+        self.go_on_with(engine, persister)
+    }
+
+    /// Returns a job that checks the store's files, on any thread.
+    pub(crate) fn read_back(&mut self) -> raft::ReadBackJob {
+        let known = self.unreported.take().map_or_else(|| self.folders.read_back(), Err);
+        let engine = Arc::clone(&self.engine);
+        let durable = self.position().unwrap_or_default();
+        Box::new(move |throttle| {
+            known?;
+            engine.read_back(&durable, throttle)
+        })
+    }
+
+    /// Writes the tables into a new folder, which replaces the present one.
+    pub(crate) fn rewrite(&mut self) -> Result<(), Fault> {
+        let engine = Arc::new(Engine::open(&self.folders.create_next()?)?);
+        let image = Image::of(&self.tables.read());
+        let position = self.applied.lock().clone();
+        image.write(&engine, position.as_ref())?;
+        engine.flush()?;
+
+        let persister = Persister::start(Arc::clone(&engine), Arc::clone(&self.tables))?;
+        self.folders.switch()?;
+        self.go_on_with(engine, persister)
+    }
+
+    /// RocksDB takes no more writes once a compaction has met damage. The tables have everything.
+    fn survive(&mut self, fault: Fault) -> Result<(), Fault> {
+        if fault.damage.is_none() {
+            return Err(fault);
+        }
+        self.unreported = Some(fault);
+        self.rewrite()?;
+        self.tables.write().kv.finish_removals();
+        Ok(())
+    }
+
+    /// Changes to a database that has the present tables durably.
+    fn go_on_with(&mut self, engine: Arc<Engine>, persister: Persister) -> Result<(), Fault> {
         // The old persister writes its queue before it ends: a running checkpoint may be waiting
         // for these writes.
         drop(std::mem::replace(&mut self.persister, persister));
-        self.durable = Arc::new(Mutex::new(Durable { ticket: 0, position: Some(position) }));
+        self.durable =
+            Arc::new(Mutex::new(Durable { ticket: 0, position: self.applied.lock().clone() }));
         let old = std::mem::replace(&mut self.engine, engine);
+        old.is_replaced.store(true, Ordering::SeqCst);
         // If a running checkpoint reads the old files, they stay until the next start of the server
         // removes them.
         if Arc::into_inner(old).is_some() {

@@ -6,10 +6,10 @@
 //! simulation does not need RocksDB itself.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io};
 
 use base::codec;
 use parking_lot::Mutex;
@@ -18,6 +18,9 @@ use super::database::{Failure, Row};
 
 /// The file that holds the rows of a checkpoint.
 const ROWS: &str = "rows";
+
+/// This file shows that a folder is still the one whose rows are in [`DATABASES`].
+const MARK: &str = "opened";
 
 static SIMULATED: AtomicBool = AtomicBool::new(false);
 /// The database of each folder. A simulated server that restarts finds its data here.
@@ -67,6 +70,15 @@ pub fn cut_power(dir: &Path, mut keep: impl FnMut(usize) -> usize) {
     }
 }
 
+/// Drops the rows whose names end in `key` from all databases below `dir`, so that no checksum shows it.
+pub fn lose_rows(dir: &Path, key: &str) {
+    for (_, database) in DATABASES.lock().iter().filter(|(path, _)| path.starts_with(dir)) {
+        let mut state = database.lock();
+        state.rows.retain(|name, _| !name.ends_with(key.as_bytes()));
+        state.flushed = state.rows.clone();
+    }
+}
+
 /// Whether databases are simulated.
 pub(crate) fn is_on() -> bool {
     SIMULATED.load(Ordering::SeqCst)
@@ -84,22 +96,22 @@ fn apply(rows: &mut Rows, changes: &[Change]) {
 
 impl Memory {
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        let mut databases = DATABASES.lock();
-        if !path.exists() {
-            fs::create_dir(path)?;
-            databases.remove(path);
-        }
-        if let Some(state) = databases.get(path) {
+        fs::create_dir_all(path)?;
+        let is_new = fs::read_dir(path)?.next().is_none();
+        let opened = if is_new { Self(Arc::default()) } else { Self::find(path)? };
+        fs::write(path.join(MARK), MARK)?;
+        DATABASES.lock().insert(path.to_owned(), Arc::clone(&opened.0));
+        Ok(opened)
+    }
+
+    /// The database or the checkpoint that is in a folder.
+    pub(crate) fn find(path: &Path) -> Result<Self, Failure> {
+        if let Some(state) = DATABASES.lock().get(path).filter(|_| path.join(MARK).exists()) {
             return Ok(Self(Arc::clone(state)));
         }
-        let rows: Rows = match fs::read(path.join(ROWS)) {
-            Ok(bytes) => codec::decode(&bytes)?,
-            Err(_) => Rows::default(), // the folder has no checkpoint
-        };
-        let state = State { flushed: rows.clone(), rows, ..State::default() };
-        let state = Arc::new(Mutex::new(state));
-        databases.insert(path.to_owned(), Arc::clone(&state));
-        Ok(Self(state))
+        let decoded = codec::decode(&fs::read(path.join(ROWS))?);
+        let rows: Rows = decoded.map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
+        Ok(Self(Arc::new(Mutex::new(State { flushed: rows.clone(), rows, ..State::default() }))))
     }
 
     pub(crate) fn get(&self, name: &[u8]) -> Option<Vec<u8>> {

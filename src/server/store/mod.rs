@@ -14,7 +14,8 @@
 //!   numbers only affect hash table look-ups and the moment when RocksDB writes a file.
 //! - The store's index never decreases, not even after a restart, a snapshot or a restore. Deleted
 //!   keys leave tombstones, so that the index of their prefix does not decrease either.
-//! - Damaged data on disk stops the server with a [`Fault`] that names the file or row.
+//! - Damaged data on disk is a [`Fault`] that names the file or row. A running store replaces
+//!   such files from memory (`image`).
 
 mod apply;
 mod autopilot;
@@ -30,6 +31,7 @@ mod fault;
 mod folder;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+mod image;
 mod kv;
 mod machine;
 #[cfg(feature = "sim")]
@@ -37,6 +39,7 @@ mod memory;
 mod overlay;
 mod persist;
 mod prepared;
+mod read_back;
 mod records;
 mod sessions;
 mod spaces;
@@ -55,8 +58,10 @@ mod tests;
 pub(crate) use backup::keep_reserved_keys;
 pub use database::DATABASE_WRITES;
 pub use fault::Fault;
+pub(crate) use image::Image;
 pub use machine::{Applied, Checkpoint, Store};
 #[cfg(feature = "sim")]
-pub use memory::{cut_power, simulate};
+pub use memory::{cut_power, lose_rows, simulate};
+pub(crate) use read_back::{check_checkpoint, stored_position};
 pub(crate) use spaces::Spaces;
 pub use view::{Evaluation, View};

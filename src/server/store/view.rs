@@ -18,11 +18,12 @@ use base::model::{
 use base::space::Progress;
 use bytes::Bytes;
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
 use super::backup::Scope;
 use super::encoding::{self, Digest};
+use super::image::{Image, ImageOrder};
 use super::spaces::{Notifier, Spaces};
 use super::step::ANY_STATE;
 use super::tables::{NodeRecord, OnNode, Tables, fold};
@@ -37,6 +38,7 @@ pub struct View {
     changes: Arc<AtomicU64>,
     applied: Arc<Mutex<Option<Bytes>>>,
     notifier: Notifier,
+    pub(super) image_order: Arc<ImageOrder>,
 }
 
 /// The answer to a query, with its indexes.
@@ -72,7 +74,12 @@ impl View {
         applied: Arc<Mutex<Option<Bytes>>>,
         notifier: Notifier,
     ) -> Self {
-        Self { tables, changes, applied, notifier }
+        Self { tables, changes, applied, notifier, image_order: Arc::default() }
+    }
+
+    /// Asks for the image of the state after the entry whose only renewal is `mark`.
+    pub(crate) fn image_at(&self, mark: SessionId) -> oneshot::Receiver<Image> {
+        self.image_order.place(mark)
     }
 
     /// Counts the batches that changed anything, including changes that increase no index, such as

@@ -85,8 +85,11 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
             &format!("and {more} more, on the pages of projects, services and hosts"),
         )
     }));
-    let slow = report.as_ref().map(Report::slow_servers).unwrap_or_default();
-    notices.extend(slow.iter().map(|note| Notice::new(Tone::Off, note)));
+    let notes = report
+        .as_ref()
+        .map(|report| [report.healings(), report.slow_servers()].concat())
+        .unwrap_or_default();
+    notices.extend(notes.iter().map(|note| Notice::new(Tone::Off, note)));
     page.add("", Body::Notices(notices));
     page.add("", Body::Tiles(tiles(report.as_ref().ok(), fleet.as_ref().ok())));
     if let Some(others) =

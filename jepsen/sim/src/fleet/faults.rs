@@ -20,6 +20,8 @@ const RESTART_MAX: Duration = Duration::from_secs(5);
 /// The shortest time between two ends of one agent. An agent that never runs for long can't stop its
 /// singletons, and the scheduler doesn't promise that.
 const UPTIME_MIN: Duration = Duration::from_secs(20);
+/// How long a singleton gets to move. No other host may be allowed to run it.
+const STRANDING_MAX: Duration = Duration::from_mins(2);
 const STEP: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,6 +171,29 @@ impl Faults {
     pub(super) fn depose_leader(&self) {
         if let Some(link) = self.leader() {
             link.state.lock().paused_until = Some(time::now() + Duration::from_secs(10));
+        }
+    }
+
+    /// Cuts the singleton's host off until the singleton runs elsewhere, which random faults seldom wait for.
+    pub(super) async fn strand_singleton(&mut self) {
+        let has_singleton = |host: &&Host| {
+            let mut containers = host.engine.contents().into_iter();
+            containers.any(|(container, program)| {
+                program.name == SINGLETON && container.report.phase == Phase::Running
+            })
+        };
+        let Some(stranded) = self.hosts.iter().find(has_singleton).map(|host| host.link.clone())
+        else {
+            return;
+        };
+
+        stranded.state.lock().cut_until = Some(time::now() + STRANDING_MAX);
+        while stranded.is_cut() {
+            if self.hosts.iter().filter(has_singleton).any(|host| host.link.name != stranded.name) {
+                *self.counts.entry("singleton_stranded".to_owned()).or_default() += 1;
+                stranded.state.lock().cut_until = None;
+            }
+            sleep(STEP).await;
         }
     }
 

@@ -151,6 +151,9 @@ impl Scenario {
         Box::pin(self.work_under_faults(plan, nemesis)).await?;
         self.converge(&self.goal()).await?;
         self.test_features().await?;
+        if plan.seed % 35 == 4 {
+            self.faults.strand_singleton().await;
+        }
         let down = timeout(
             CONVERGENCE_MAX,
             self.operator.send(Change::Down { volumes: true, only: None }),

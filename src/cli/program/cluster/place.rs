@@ -196,7 +196,10 @@ impl Place {
         remove_file(&file)?;
         remove_file(&self.config_dir.join(JOIN_FILE))?;
         systemctl(&["disable", "stop"])?;
-        data.iter().try_for_each(|data| remove_file(&data.join(IDENTITY_FILE)))?;
+        for file in data.iter().map(|data| data.join(IDENTITY_FILE)) {
+            remove_file(&base::spare::path_of(&file))?;
+            remove_file(&file)?;
+        }
         // `must_be_free` has found no such folder before the start.
         let Some(keys) = data.map(|data| data.join("serf")).filter(|keys| keys.exists()) else {
             return Ok(());

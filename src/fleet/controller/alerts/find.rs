@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{MemberStatus, Node, ServerHealth};
+use base::model::{DataFindings, FindingKind, MemberStatus, Node, ServerHealth};
 use client::Datacenter;
 use fleet_types::limits::ABSENCE_DELAY;
 use fleet_types::{Problem, Standing, State};
@@ -45,6 +45,8 @@ pub(super) struct Facts<'a> {
     pub servers: &'a [ServerHealth],
     /// The servers that answer, but have not caught up.
     pub lagging: &'a [String],
+    /// `None` while a server may not know the alerts for it.
+    pub damage: Option<&'a DataFindings>,
     pub server_nodes: &'a [Arc<Node>],
     pub datacenters: &'a [Datacenter],
     /// Seconds since 1970.
@@ -117,6 +119,7 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     hosts(facts, &mut search);
     links(facts.datacenters, &mut search);
     disks(facts.state, &mut search);
+    damage(facts.damage, &mut search);
     keyspaces::search(facts.server_nodes, &mut search);
     services::search(facts.state, facts.now, &mut search);
     for (name, problem) in ingress::endings(facts.state, facts.now) {
@@ -213,6 +216,24 @@ fn disks(state: &State, search: &mut Search<'_>) {
             state.samples.get(host).is_some_and(|sample| !sample.host.disks.is_empty());
         !is_measured && state.hosts.contains_key(host)
     });
+}
+
+fn damage(findings: Option<&DataFindings>, search: &mut Search<'_>) {
+    for finding in findings.iter().flat_map(|findings| &findings.found) {
+        let is_disagreement = matches!(finding.kind, FindingKind::Disagreement { .. });
+        let kind = if is_disagreement { Kind::ReplicasDiffer } else { Kind::DiskDamaged };
+        let subject = Subject {
+            host: finding.server.clone(),
+            name: one_line(&finding.file, PATH_BYTES_MAX),
+            ..Subject::of(kind)
+        };
+        search.add(subject, BRIEFLY, &Cause::Recorded(&finding.to_string()));
+    }
+    for kind in [Kind::DiskDamaged, Kind::ReplicasDiffer] {
+        search.keep(kind, |subject| {
+            findings.is_none_or(|findings| findings.silent.contains(&subject.host))
+        });
+    }
 }
 
 /// Shortens untrusted text, and takes out what could begin a line or change the direction of one.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::model::{MemberStatus, ServerConditions, ServerStanding};
+use base::model::{Feature, MemberStatus, ServerConditions, ServerStanding};
 use base::telemetry::LastProblem;
 use base::time;
 use client::{Client, Raw, StoreError, Stored, Watcher};
@@ -165,11 +165,13 @@ impl<'a> Term<'a> {
         let now = time::wall_seconds();
         let server_nodes = &super::keyspaces::server_nodes(&admin.client, &servers).await?;
         let datacenters = &admin.client.datacenters().await?;
+        let damage = admin.client.data_findings().await?;
         let facts = Facts {
             state: &self.state,
             members: &statuses,
             servers: &servers,
             lagging: &lagging(admin.client.server_conditions().await?),
+            damage: admin.client.supports(Feature::Healing).then_some(&damage),
             server_nodes,
             datacenters,
             now,

@@ -42,9 +42,14 @@ impl BootstrapPromise {
 }
 
 impl Inner {
+    /// Whether this server would found a cluster by itself, although its folder has belonged to one with other servers.
+    pub(in crate::replica) fn has_lost_cluster(&self) -> bool {
+        self.options.expect == 1 && !self.raft.is_bootstrapped() && self.raft.has_had_peers()
+    }
+
     /// Whether this server agrees to form a cluster with exactly these servers.
     pub(in crate::replica) fn agrees_to_bootstrap(&self, asked: &BTreeSet<NodeId>) -> bool {
-        if self.raft.is_bootstrapped() {
+        if self.raft.is_bootstrapped() || self.has_lost_cluster() {
             return false;
         }
         let chosen = chosen(&self.members(), self.options.expect);

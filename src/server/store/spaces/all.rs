@@ -83,6 +83,11 @@ impl Spaces {
         self.used().map(|slot| (codec::encode(&slot.head), slot.machine.rows()))
     }
 
+    /// All rows that the database has, in groups with the first two bytes of their names.
+    pub(crate) fn stored_rows(&self) -> Vec<([u8; 2], Rows)> {
+        self.used().flat_map(Slot::stored_rows).collect()
+    }
+
     /// At most one command for each keyspace.
     pub(crate) fn due(&self, now: ClusterTime) -> Vec<Command> {
         self.used().filter_map(|slot| slot.due(now)).collect()

@@ -10,7 +10,7 @@ use base::codec;
 use base::model::{
     ClusterTime, Command, Feature, Space, SpaceOperation, SpaceRefusal, SpaceReply, SpaceRow,
 };
-use base::space::{DamagedRow, Machine, Progress, RowChange};
+use base::space::{DamagedRow, Machine, Progress, RowChange, Rows};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -100,6 +100,15 @@ impl Slot {
 
     pub(super) fn head_row(&self) -> SpaceChange {
         SpaceChange::Row([self.space.0, HEAD], (Bytes::new(), Some(codec::to_bytes(&self.head))))
+    }
+
+    /// The head and the two halves, as the database has them.
+    pub(super) fn stored_rows(&self) -> Vec<(Prefix, Rows)> {
+        let head: Rows = Box::new(std::iter::once((Bytes::new(), codec::to_bytes(&self.head))));
+        let mut parts =
+            vec![([self.space.0, HEAD], head), (self.active_half(), self.machine.rows())];
+        parts.extend(self.head.staging.as_ref().map(|_| (self.staged_half(), self.staged.rows())));
+        parts
     }
 
     pub(super) fn apply(

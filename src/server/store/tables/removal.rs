@@ -179,6 +179,16 @@ impl KvTable {
         Progress::Unfinished
     }
 
+    /// Completes the removals that no persister will ask for any more.
+    pub(crate) fn finish_removals(&mut self) {
+        let deletions = self.removals.deletions.iter().map(|deletion| deletion.id);
+        let ids: Vec<_> =
+            deletions.chain(self.removals.reaped.iter().map(|reaped| reaped.id)).collect();
+        for id in ids {
+            self.continue_removal(id, usize::MAX - 1);
+        }
+    }
+
     fn continue_deletion(&mut self, at: usize, most: usize) {
         let deletion = &self.removals.deletions[at];
         let Some(next) = &deletion.next else { return };

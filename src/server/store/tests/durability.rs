@@ -413,3 +413,69 @@ fn a_digest_and_its_position_are_of_one_moment() {
         }
     });
 }
+
+#[test]
+fn files_that_are_written_from_memory_have_all_rows_of_all_keyspaces() {
+    use base::model::{Space, SpaceOperation};
+
+    let hash = |store: &mut Store, view: &View| {
+        let mark = Renewal { id: base::model::SessionId(Uuid::max()), at: ClusterTime(0) };
+        let mut image = view.image_at(mark.id);
+        store.apply(&[envelope(0, vec![mark], &Command::Tick)], "marked".into()).unwrap();
+        image.try_recv().unwrap().hash()
+    };
+    let dir = folder();
+    let (mut store, view) = filled(dir.path());
+    let mut last = hash(&mut store, &view);
+    for space in (1..=3).map(Space) {
+        let operation = SpaceOperation::Stage { id: 1, part: 0, rows: Vec::new() };
+        fill(
+            &mut store,
+            &[envelope(0, Vec::new(), &Command::Space { space, version: 1, operation })],
+            1,
+        );
+        assert_ne!(std::mem::replace(&mut last, hash(&mut store, &view)), last, "{space:?}");
+    }
+
+    store.flush().unwrap();
+    let throttle = raft::Throttle::default();
+    store.read_back()(&throttle).unwrap();
+    fs::remove_dir_all(dir.path().join("state-0")).unwrap();
+    store.read_back()(&throttle).unwrap_err().into_damage().unwrap();
+    store.rewrite().unwrap();
+    store.read_back()(&throttle).unwrap();
+
+    drop(store);
+    let (mut store, reopened) = Store::open(dir.path()).unwrap();
+    assert_eq!(reopened.digest_with_position(), view.digest_with_position());
+    assert_eq!(hash(&mut store, &reopened), last);
+}
+
+#[test]
+fn a_checkpoint_with_another_position_is_refused() {
+    let dir = folder();
+    let (mut store, _view) = filled(&dir.path().join("state"));
+    let files = dir.path().join("files");
+    store.checkpoint().unwrap()(&files).unwrap();
+    assert!(
+        store
+            .restore(&files, "later".into())
+            .unwrap_err()
+            .to_string()
+            .contains("another log position")
+    );
+}
+
+#[test]
+fn damage_that_only_a_checkpoint_meets_is_reported() {
+    let dir = folder();
+    let (mut store, _view) = filled(dir.path());
+    for entry in fs::read_dir(dir.path().join("state-0")).unwrap().flatten() {
+        if entry.file_name().to_string_lossy().starts_with("OPTIONS") {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    store.checkpoint().unwrap()(&dir.path().join("files")).unwrap_err();
+    let damage = store.read_back()(&raft::Throttle::default()).unwrap_err().into_damage().unwrap();
+    assert!(damage.file.contains("OPTIONS"), "{damage}");
+}

@@ -17,6 +17,7 @@ struct Watch {
     members: BTreeMap<String, Option<MemberStatus>>,
     servers: Vec<ServerHealth>,
     lagging: Vec<String>,
+    damage: base::model::DataFindings,
     nodes: Vec<std::sync::Arc<base::model::Node>>,
     open: Vec<Alert>,
     now: u64,
@@ -30,6 +31,7 @@ impl Watch {
             members: &self.members,
             servers: &self.servers,
             lagging: &self.lagging,
+            damage: Some(&self.damage),
             server_nodes: &self.nodes,
             datacenters: &[],
             now: self.now,
@@ -268,4 +270,24 @@ fn a_service_should_have_one_primary_and_a_new_one_is_reported() {
     assert!(watch.open[0].text.ends_with("p-db-2 has taken over last, and gets the connections"));
     fleet.state.live.remove("h1");
     assert!(!watch.look(&fleet.state).contains("primar"));
+}
+
+#[test]
+fn damage_is_an_alert_with_host_and_file_until_its_server_reports_none() {
+    use base::model::{DataFinding, FindingKind};
+
+    let state = State::default();
+    let mut watch = Watch::default();
+    let kind = FindingKind::Healed { time: 0, what: "it is missing".to_owned() };
+    watch.damage.found =
+        vec![DataFinding { server: "h2".to_owned(), file: "/1.wal".to_owned(), kind }];
+    assert_eq!(watch.look(&state), "disk_damaged h2/1.wal 2s");
+
+    watch.damage.found.clear();
+    watch.damage.silent.push("h2".to_owned());
+    assert_eq!(watch.look(&state), "disk_damaged h2/1.wal 2s");
+
+    watch.damage.silent.clear();
+    watch.damage.found.push(DataFinding::disagreement(vec!["h1".to_owned(), "h2".to_owned()]));
+    assert_eq!(watch.look(&state), "replicas_differ  2s");
 }

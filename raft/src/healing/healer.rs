@@ -1,0 +1,255 @@
+//! Follows a loss to its end: asks the other nodes about their logs, and records when the entries are back.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use parking_lot::Mutex;
+use support::tasks::blocking;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::folder::DataFolder;
+use super::history::HistoryFile;
+use super::settle::{Evidence, Settlement};
+use crate::damage::Damage;
+use crate::liveness::{Contacts, Voter};
+use crate::options::NodeId;
+use crate::peer::{Inquiry, LogReport, Peers};
+use crate::types::{Core, Members};
+use crate::wal::{Loss, SuperblockFile, Wal};
+
+/// Why a node supports none of the candidates, although a majority runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// The names of the voters that could settle its doubt, but don't answer.
+    pub silent: Vec<String>,
+    /// The index of the last entry that a running node has.
+    pub kept: u64,
+    /// The index of the last entry that this node is known to have lost. 0 if it may have lost none.
+    pub had: u64,
+}
+
+/// The tasks that keep the loss and the history of a node up to date.
+pub(crate) struct Healer {
+    pub(crate) core: Core,
+    pub(crate) wal: Wal,
+    pub(crate) peers: Peers,
+    pub(crate) contacts: Contacts,
+    pub(crate) voter: Arc<Voter>,
+    pub(crate) folder: DataFolder,
+    pub(crate) superblock: Arc<SuperblockFile>,
+    pub(crate) history: Arc<HistoryFile>,
+    pub(crate) waiting: Mutex<Option<Waiting>>,
+}
+
+impl Healer {
+    fn node(&self) -> NodeId {
+        *self.core.node_id()
+    }
+
+    /// The newest membership that this node has ever had. A log that is being refilled passes through old ones.
+    fn members(&self) -> Members {
+        self.history.get().members_for(self.node()).newer(Members::of(&self.contacts.membership()))
+    }
+
+    /// Keeps the membership in the history, until the node stops.
+    pub(crate) async fn record_members(&self) {
+        let mut metrics = self.core.server_metrics();
+        loop {
+            let mut members = Members::of(&metrics.borrow_and_update().membership_config);
+            if self.voter.is_refilling() {
+                members = members.newer(self.members());
+            }
+            if members.at.is_some() {
+                self.record_peers(!members.other_voters(self.node()).is_empty()).await;
+                self.history
+                    .update(|history| {
+                        history.node = self.node();
+                        history.members = members;
+                    })
+                    .await;
+            }
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn record_peers(&self, has_peers: bool) {
+        if !has_peers && self.voter.is_refilling() {
+            return;
+        }
+        let superblock = Arc::clone(&self.superblock);
+        let written =
+            blocking(move || superblock.update(|content| content.has_peers = has_peers)).await;
+        if let Err(error) = written.flatten() {
+            tracing::warn!(%error, "could not write the superblock");
+        }
+    }
+
+    /// Follows each loss. Returns only if the disk fails.
+    pub(crate) async fn run(&self) -> io::Result<()> {
+        if !self.history.get().has_asked {
+            let folder = self.folder.clone();
+            blocking(move || folder.forget_acceptance()).await??;
+        }
+
+        let mut losses = self.voter.refill.loss.subscribe();
+        loop {
+            self.follow_loss().await?;
+
+            let folder = self.folder.clone();
+            blocking(move || folder.end_loss()).await??;
+            self.voter.refill.is_accepted.store(false, Ordering::Relaxed);
+            self.history
+                .update(|history| {
+                    history.needs_copy = false;
+                    history.has_asked = false;
+                    history.heal(|_| true);
+                })
+                .await;
+            losses.wait_for(Option::is_some).await.map_err(io::Error::other)?;
+        }
+    }
+
+    /// Returns when there is no loss, in memory and on disk.
+    async fn follow_loss(&self) -> io::Result<()> {
+        let refill = &self.voter.refill;
+        let mut members = Members::default();
+        let mut last = None;
+        loop {
+            let loss = *refill.loss.borrow();
+            self.store(loss).await?;
+            let Some(loss) = loss else { return Ok(()) };
+
+            members = members.newer(self.members());
+            // Nobody can tell a single voter more about its torn end.
+            let is_alone = members.other_voters(self.node()).is_empty();
+            if refill.pending().is_none()
+                || (is_alone && (loss.is_only_torn() || loss.lacks_vote()))
+            {
+                *self.waiting.lock() = None;
+                self.wal.flush().await?;
+                self.replace(loss, None);
+                continue;
+            }
+
+            last = Some(self.inquire(loss, &mut members, last == Some(Settlement::Fence)).await);
+            sleep(self.contacts.timeouts().heartbeat).await;
+        }
+    }
+
+    /// Writes a changed loss to the superblock. If only a heartbeat has shown the loss, this is an incident too.
+    async fn store(&self, loss: Option<Loss>) -> io::Result<()> {
+        let superblock = Arc::clone(&self.superblock);
+        let store = move || {
+            let before = superblock.get().loss;
+            if before != loss {
+                superblock.store(|content| content.loss = loss)?;
+            }
+            io::Result::Ok(before)
+        };
+        let before = blocking(store).await??;
+
+        if before.is_none_or(Loss::is_only_torn) && !loss.is_none_or(Loss::is_only_torn) {
+            let what = "it has lost entries that it had stored, as if its disk was set back";
+            self.history.update(|history| history.add(Damage::at(&self.folder.log(), what))).await;
+        }
+        Ok(())
+    }
+
+    /// Changes the loss, unless a heartbeat has enlarged it meanwhile.
+    fn replace(&self, old: Loss, new: Option<Loss>) {
+        self.voter.refill.loss.send_modify(|loss| {
+            if *loss == Some(old) {
+                *loss = new;
+            }
+        });
+    }
+
+    /// Asks the voters once, and narrows the loss down if their answers allow it.
+    async fn inquire(&self, loss: Loss, members: &mut Members, fences: bool) -> Settlement {
+        let refill = &self.voter.refill;
+        let folder = self.folder.clone();
+        let is_loss_accepted = blocking(move || folder.is_loss_accepted()).await.unwrap_or(false);
+        let inquiry = Inquiry { fence: fences.then_some(loss.term), is_loss_accepted };
+        let reports = self.ask_voters(members, inquiry).await;
+        let known = reports.values().filter_map(|report| report.members.clone());
+        *members = known.fold(members.clone(), Members::newer);
+
+        let is_accepted = is_loss_accepted || refill.is_accepted.load(Ordering::Relaxed);
+        let evidence = Evidence {
+            node: self.node(),
+            loss,
+            last: refill.last(),
+            members,
+            reports: &reports,
+            is_accepted,
+        };
+        let settlement = evidence.settle();
+        // A node of an earlier release ignores the fence.
+        let is_stuck =
+            settlement == Settlement::Open || (fences && settlement == Settlement::Fence);
+        let is_waiting = is_stuck && evidence.longest() < Some(loss.up_to);
+        if is_waiting {
+            self.history.update(|history| history.has_asked = true).await;
+        }
+        *self.waiting.lock() = is_waiting.then(|| describe(&evidence));
+
+        match settlement {
+            Settlement::UpTo(up_to) if up_to < loss.up_to => {
+                tracing::info!(
+                    entry = up_to.index,
+                    is_accepted,
+                    "the other servers have shown how far this log must reach"
+                );
+                self.replace(
+                    loss,
+                    Some(Loss { up_to, certain: loss.certain.min(Some(up_to)), ..loss }),
+                );
+            }
+            Settlement::Term(term) if self.voter.take_term(&self.core, term).await => {
+                self.wal.vote_synced().await;
+                self.replace(loss, Some(Loss { certain: loss.certain, ..Loss::within(term) }));
+            }
+            _ => {}
+        }
+        settlement
+    }
+
+    /// Collects the answers that arrive in time. The leader is asked too, because `members` may be too old for it.
+    async fn ask_voters(&self, members: &Members, inquiry: Inquiry) -> BTreeMap<NodeId, LogReport> {
+        for (node, peer) in &members.record.nodes {
+            self.peers.set_address(*node, &peer.address);
+        }
+        let mut nodes = members.other_voters(self.node());
+        nodes.extend(self.contacts.working_leader());
+        let ask = |node| async move { (node, self.peers.inquire(node, inquiry).await) };
+        let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
+
+        let timeouts = self.contacts.timeouts();
+        let until = Instant::now() + timeouts.first_heartbeat() + timeouts.handover();
+        let mut reports = BTreeMap::new();
+        while let Ok(Some((node, report))) = timeout_at(until, answers.next()).await {
+            if let Some(report) = report {
+                reports.insert(node, report);
+            }
+        }
+        reports
+    }
+}
+
+fn describe(evidence: &Evidence<'_>) -> Waiting {
+    let nodes = &evidence.members.record.nodes;
+    let silent =
+        evidence.silent().into_iter().filter_map(|node| Some(nodes.get(&node)?.name.clone()));
+    Waiting {
+        silent: silent.collect(),
+        kept: evidence.longest().map_or(0, |last| last.index),
+        had: evidence.loss.certain.map_or(0, |last| last.index),
+    }
+}

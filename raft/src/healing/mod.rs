@@ -1,0 +1,43 @@
+//! Notices damaged files, and heals them from the node's other files or from the other nodes.
+//!
+//! Raft assumes that a node never forgets a vote or an entry. A damaged disk breaks that, and one such node can
+//! help to elect a leader without a committed write. So a node first has to know what it may have lost: the
+//! superblock has its vote and the end of its log. Then it keeps its promises without the entries. It votes only
+//! for a candidate that surely has them (`liveness::Refill`), and a leader sends them again. Source: Alagappan et
+//! al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `storage` | opens a node's files, and finds their damage; start here |
+//! | `repair` | the one reaction: copies the files aside, keeps what is whole, and records the loss |
+//! | `settle`, `healer` | ask the other nodes which of the lost entries can have been committed |
+//! | `scrubber` | reads the files back while the node runs |
+//! | `folder`, `history` | the names of the files; the damage so far, and the last known members |
+//!
+//! # Invariants
+//!
+//! - The loss is on disk before a file is changed, and until the entries are on disk again.
+//! - The copy of damaged files is not replaced until the node has healed.
+//! - A node without other voters loses an entry only if the operator has accepted that.
+//!
+//! # Decisions
+//!
+//! - **A node keeps its number.** A new one needs a change of the membership, and so a majority without this
+//!   node. Clients of etcd also know their members by these numbers.
+//! - **A torn end is a doubt, but a clean end is not.** Otherwise no two of three nodes could go on after any
+//!   power cut. So records that vanish without a trace, in the last second before a power cut, go unnoticed.
+
+mod folder;
+mod healer;
+mod history;
+mod repair;
+mod scrubber;
+mod settle;
+mod storage;
+
+pub use folder::DataFolder;
+pub(crate) use healer::Healer;
+pub use healer::Waiting;
+pub use history::Incident;
+pub(crate) use scrubber::Scrubber;
+pub use storage::{OpenError, Storage};

@@ -1,0 +1,213 @@
+//! The one reaction to damage: copy the files aside, record what is lost, and go on with what is whole.
+//!
+//! What is whole is the state or else the snapshot, and the entries that follow it without a gap. Each step can be
+//! repeated after a crash.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use super::folder::DataFolder;
+use super::storage::{Findings, OpenError};
+use crate::damage::ReadError;
+use crate::error::Fault;
+use crate::types::{Members, Position};
+use crate::wal::{
+    Kind, LogPosition, Loss, Record, Salvage, Superblock, Tail, VoteRecord, sync_dir,
+};
+use crate::{codec, small_file};
+
+/// A file with more bytes is not copied but linked, so that a repair needs little space.
+const COPIED_BYTES_MAX: u64 = 1024 * 1024;
+
+impl Findings {
+    /// This blocks the thread.
+    pub(super) fn repair(&mut self) -> Result<(), OpenError> {
+        let stored = self.superblock.get();
+        let mut salvage = Salvage::read(&self.folder.log(), self.base(), &stored)?;
+        let members = self.newest_members(&salvage)?;
+        let had = salvage.last.max(self.base());
+        if self.history.get().rejection.is_some() {
+            // The wrong data may have come from the snapshot or from an entry.
+            self.snapshots.newest = None;
+            salvage.base = None;
+            salvage.entries.clear();
+        }
+        salvage.vote = safe_vote(&salvage, &stored, had);
+
+        let mut loss =
+            find_loss(&salvage, &stored, had).map(|loss| loss.and(stored.loss)).or(stored.loss);
+        let has_unknown_peers = members.at.is_none() && stored.has_peers;
+        if !has_unknown_peers
+            && (members.other_voters(stored.node).is_empty() || is_single(&members, &stored))
+        {
+            if loss.take().is_some_and(|loss| !loss.is_only_torn())
+                && !self.folder.is_loss_accepted()
+            {
+                let damage = self.damage.pop().expect("a repair has a cause");
+                let [kept, had] =
+                    [salvage.end(), had].map(|last| last.map_or(0, |last| last.index));
+                return Err(OpenError::Lost { damage, kept, had });
+            }
+            restore_membership(&mut salvage, &members);
+        }
+
+        Ok(self.carry_out(&salvage, loss, members)?)
+    }
+
+    fn newest_members(&self, salvage: &Salvage) -> Result<Members, Fault> {
+        let node = self.superblock.get().node;
+        let snapshot = self.snapshots.newest.as_ref().map(|folder| &folder.position);
+        let applied = self.state.iter().chain(snapshot).map(Position::members);
+        let members = applied.fold(self.history.get().members_for(node), Members::newer);
+
+        let Some(Record { term, index, payload, .. }) = &salvage.membership else {
+            return Ok(members);
+        };
+        let record =
+            codec::decode(payload).map_err(|error| Fault::at(&self.folder.log(), error))?;
+        Ok(members.newer(Members { at: Some(LogPosition { term: *term, index: *index }), record }))
+    }
+
+    fn carry_out(
+        &mut self,
+        salvage: &Salvage,
+        loss: Option<Loss>,
+        members: Members,
+    ) -> Result<(), Fault> {
+        let folder = &self.folder;
+        let copy =
+            if self.history.get().needs_copy { folder.copy().join("again") } else { folder.copy() };
+        copy_aside(folder, &copy).map_err(|error| Fault::at(&copy, error))?;
+        self.history.store(|history| {
+            history.node = self.superblock.get().node;
+            history.members = members;
+            history.needs_copy = true;
+            self.damage.drain(..).for_each(|damage| history.add(damage));
+        })?;
+        self.superblock
+            .store(|content| content.loss = loss)
+            .map_err(|error| Fault(error.to_string()))?;
+        // A downgrade must not make the node forget the loss.
+        if let Some(last) = loss.and_then(|loss| loss.certain) {
+            let path = folder.old_refill();
+            small_file::replace(&path, &codec::encode(&last))
+                .map_err(|error| Fault::at(&path, error))?;
+        }
+
+        salvage.write(&folder.log())?;
+        if let (None, Some(state)) = (&self.state, &folder.state) {
+            clear(state).map_err(|error| Fault::at(state, error))?;
+        }
+        tracing::warn!(
+            copy = %copy.display(),
+            last_entry = salvage.end().map(|last| last.index),
+            needs_others = loss.is_some(),
+            "moved the damaged files aside, and kept what is whole"
+        );
+        Ok(())
+    }
+}
+
+/// Whether a folder that doesn't name its node is that of the only member.
+fn is_single(members: &Members, stored: &Superblock) -> bool {
+    stored.node == 0 && members.record.nodes.len() == 1
+}
+
+/// What the node may have acknowledged beyond the salvaged log. It has `had` this entry.
+fn find_loss(salvage: &Salvage, stored: &Superblock, had: Option<LogPosition>) -> Option<Loss> {
+    let term = salvage.vote.map_or(0, |vote| vote.term);
+    let missing = had.filter(|had| Some(*had) > salvage.end());
+    match salvage.tail {
+        Tail::Whole => missing.map(|up_to| Loss { up_to, term, certain: missing }),
+        Tail::Torn => Some(Loss { certain: missing, ..Loss::within(term) }),
+        Tail::Lost if !stored.knows_log() => Some(Loss { certain: had, ..Loss::TOTAL }),
+        // No leader can have sent anything to a node without a vote.
+        Tail::Lost if term == 0 => None,
+        Tail::Lost => Some(Loss {
+            certain: had.or(Some(LogPosition { term: 0, index: 0 })),
+            ..Loss::within(term)
+        }),
+    }
+}
+
+/// A vote that breaks no promise. Without a superblock, the last one may have been in a gap of the log.
+fn safe_vote(
+    salvage: &Salvage,
+    stored: &Superblock,
+    had: Option<LogPosition>,
+) -> Option<VoteRecord> {
+    let vote = VoteRecord::later(salvage.vote, had.map(|last| VoteRecord::for_nobody(last.term)))?;
+    let is_known = stored.knows_log() || salvage.tail != Tail::Lost;
+    Some(if is_known { vote } else { VoteRecord::for_nobody(vote.term) })
+}
+
+/// Appends the membership of a single voter if its entry is lost, so that the node can elect itself.
+fn restore_membership(salvage: &mut Salvage, members: &Members) {
+    if members.at > salvage.end() {
+        let (term, index) = salvage.end().map_or((0, 0), |last| (last.term, last.index + 1));
+        let payload = codec::to_bytes(&members.record);
+        salvage.entries.push(Record { kind: Kind::Membership, term, index, payload });
+    }
+}
+
+/// Replaces `target` by a copy of the node's files, in the layout of its folder.
+fn copy_aside(folder: &DataFolder, target: &Path) -> io::Result<()> {
+    clear(target)?;
+    // The data has the secrets of the cluster.
+    DirBuilder::new().recursive(true).mode(0o700).create(target.join("raft"))?;
+
+    copy(&folder.log(), &target.join("raft/log"))?;
+    copy(&folder.snapshots(), &target.join("raft/snapshots"))?;
+    if let Some(state) = &folder.state {
+        copy(state, &target.join("state"))?;
+    }
+    for name in DataFolder::RECORDS {
+        copy(&folder.root.join(name), &target.join(name))?;
+    }
+    [&target.join("raft"), target, &folder.root].into_iter().try_for_each(sync_dir)
+}
+
+/// Copies a file or a folder, as far as it can be read.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let Ok(found) = from.metadata() else { return Ok(()) };
+    if found.is_dir() {
+        fs::create_dir(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            if !name.to_string_lossy().starts_with("spare-") {
+                copy(&from.join(&name), &to.join(&name))?;
+            }
+        }
+        return sync_dir(to);
+    }
+
+    // An empty file may be a lock, which this process would lose by closing it.
+    if found.len() == 0 || (found.len() > COPIED_BYTES_MAX && fs::hard_link(from, to).is_ok()) {
+        return Ok(());
+    }
+    match fs::copy(from, to) {
+        Ok(_) => File::open(to)?.sync_all(),
+        Err(error) => {
+            ReadError::of_io(from, &error).into_damage().map(drop).map_err(io::Error::other)
+        }
+    }
+}
+
+/// Empties a folder. The folder itself stays, because it may be a link or a mount point.
+fn clear(dir: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    sync_dir(dir)
+}

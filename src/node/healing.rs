@@ -1,0 +1,126 @@
+//! What a server's process adds to the healing of its replica. `agent`, `etcd` and `zookeeper` share it.
+
+use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use base::model::accept_loss_command;
+use base::spare::{self, IfMissing};
+use server::replica::{Damage, DataFolder, find_lost_writes};
+
+use super::lock::FolderLock;
+use super::{NodeError, identity, keyring, systemd};
+
+/// When a server goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Accepted {
+    /// It runs.
+    AtOnce,
+    /// It is stopped.
+    AtNextStart,
+}
+
+/// Lets the server with this data folder go on without the writes that it may have lost.
+///
+/// # Errors
+///
+/// The folder is not that of a server, that server runs and lacks nothing, or the disk fails.
+pub fn accept_loss(data_dir: &Path) -> Result<Accepted, NodeError> {
+    let refusal = |why: &str| NodeError::File(data_dir.to_owned(), why.to_owned());
+    std::fs::read_dir(data_dir).map_err(|error| NodeError::file(data_dir, &error))?;
+    let mut places =
+        ["", "member/portolan", "portolan"].into_iter().map(|below| data_dir.join(below));
+    let dir = places
+        .find(|dir| identity::has_log(dir))
+        .ok_or_else(|| refusal("this folder holds no data of a server"))?;
+
+    let folder = DataFolder::new(&dir);
+    let accepted = match FolderLock::take(&dir) {
+        Ok(_) => Accepted::AtNextStart,
+        Err(_) if folder.has_doubt() => Accepted::AtOnce,
+        Err(_) => {
+            return Err(refusal("this server runs and has lost nothing, so nothing was changed"));
+        }
+    };
+    folder.accept_loss().map(|()| accepted).map_err(|error| NodeError::file(dir, &error))
+}
+
+/// Keeps a damaged server from making its data that of the cluster. Its folder must be locked.
+///
+/// # Errors
+///
+/// It lacks writes, and the operator has not accepted that; or the disk fails.
+pub async fn refuse_lost_writes(dir: &Path) -> Result<(), NodeError> {
+    let Some(Damage { file, what }) = Box::pin(find_lost_writes(dir)).await? else { return Ok(()) };
+    let command = accept_loss_command(&dir.display().to_string());
+    let why = format!(
+        "{what}. So this server lacks writes that it had. Use another server, or first run \"{command}\""
+    );
+    Err(NodeError::File(file.into(), why))
+}
+
+/// Replaces a file in a locked folder from its spare copy if it is damaged, and records that.
+///
+/// # Errors
+///
+/// The disk fails.
+pub fn mend_file(dir: &Path, name: &str, if_missing: IfMissing) -> Result<(), NodeError> {
+    let path = dir.join(name);
+    let Some(what) =
+        spare::mend(&path, if_missing).map_err(|error| NodeError::file(&path, &error))?
+    else {
+        return Ok(());
+    };
+    DataFolder::new(dir)
+        .report(Damage::at(&path, what))
+        .map_err(|fault| NodeError::Replica(fault.into()))
+}
+
+/// Does that for the ids and the keys of an agent that is a server.
+pub(super) fn mend_own_files(dir: &Path) -> Result<(), NodeError> {
+    // Whoever removes the ids together with the data wants a new server.
+    let has_data = dir.join("raft").exists() || dir.join("state").exists();
+    for name in [identity::NODE_ID_FILE, identity::RAFT_ID_FILE] {
+        mend_file(dir, name, if has_data { IfMissing::Restore } else { IfMissing::Forget })?;
+    }
+    for name in [access::IDENTITY_FILE, keyring::FILE, acl::AGENT_TOKENS_FILE] {
+        mend_file(dir, name, IfMissing::Forget)?;
+    }
+    Ok(())
+}
+
+/// Starts this process again, after its work has stopped. systemd does that itself after the returned error, and
+/// passes on the ports that it keeps open.
+pub fn start_again(why: &str) -> NodeError {
+    let why = format!("{why}, which needs a restart");
+    if systemd::is_watched() {
+        return NodeError::Fault(why);
+    }
+    let error = match std::env::current_exe() {
+        Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    };
+    NodeError::Fault(format!("{why}: {error}"))
+}
+
+/// The reason for [`start_again`] after a fault that heals by a restart.
+pub const HEALS_DAMAGE: &str = "this server heals damaged data";
+
+/// Ends the process when a thread of Raft panics. Its other tasks would go on with heartbeats, and an orderly stop
+/// would wait for the dead one.
+#[expect(clippy::exit, reason = "the data folder survives this like a crash")]
+pub(super) fn end_at_panic_of_raft() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        if std::thread::current().name().is_some_and(|name| name.starts_with("raft")) {
+            drop(writeln!(
+                std::io::stderr(),
+                "==> {}",
+                NodeError::Fault("a task of Raft panicked".to_owned())
+            ));
+            std::process::exit(1);
+        }
+    }));
+}

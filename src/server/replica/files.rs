@@ -1,0 +1,99 @@
+//! Opens the state, the log and the snapshots together, so that each can heal from the others.
+
+use std::path::Path;
+
+use base::model::accept_loss_command;
+use raft::{Damage, DataFolder, OpenError, ReadError, Storage};
+
+use super::start::StartError;
+use crate::store::{Store, View, check_checkpoint, stored_position};
+
+/// The open files of a replica.
+pub(super) struct Files {
+    pub(super) storage: Storage,
+    pub(super) store: Store,
+    pub(super) view: View,
+}
+
+impl Files {
+    /// Opens the data folder `dir`, for a node that will run on `runtime`.
+    pub(super) async fn open(
+        dir: &Path,
+        options: raft::Options,
+        runtime: &tokio::runtime::Handle,
+    ) -> Result<Self, StartError> {
+        let folder = DataFolder::new(dir).with_check(check_checkpoint);
+        let state = dir.join("state");
+        let opened = match folder.check_state(options.node, || stored_position(&state)) {
+            Ok(()) => open_store(&state)?,
+            Err(error) => Err(error.into_damage()?),
+        };
+
+        let position = opened.as_ref().map(|(store, _)| store.position()).map_err(Damage::clone);
+        let opening = runtime.spawn(async move { Storage::open(&options, folder, position).await });
+        let storage = opening.await.map_err(|error| raft::Fault(format!("start: {error}")))?;
+        let storage = storage.map_err(|error| with_advice(error, dir))?;
+
+        match opened.or_else(|_emptied| Store::open(&state)) {
+            Ok((store, view)) => Ok(Self { storage, store, view }),
+            Err(fault) => {
+                storage.close().await;
+                Err(fault.into())
+            }
+        }
+    }
+
+    /// Opens the folder of any stopped server.
+    pub(super) async fn of_stopped(dir: &Path) -> Result<Self, StartError> {
+        let log = dir.join("raft/log");
+        if !log.is_dir() && DataFolder::new(dir).node().is_none() {
+            return Err(
+                raft::Fault(format!("{}: no server has kept its log here", log.display())).into()
+            );
+        }
+        Self::open(
+            dir,
+            raft::Options::new(0, "", dir.join("raft")),
+            &tokio::runtime::Handle::current(),
+        )
+        .await
+    }
+}
+
+fn open_store(state: &Path) -> Result<Result<(Store, View), Damage>, StartError> {
+    match Store::open(state) {
+        Ok(opened) => Ok(Ok(opened)),
+        Err(fault) => {
+            ReadError::from(fault.clone()).into_damage().map(Err).map_err(|_| fault.into())
+        }
+    }
+}
+
+fn with_advice(error: OpenError, dir: &Path) -> raft::Fault {
+    match error {
+        OpenError::Fault(fault) => fault,
+        OpenError::Lost { .. } => raft::Fault(format!(
+            "{error}. If a disk is not mounted, mount it. To go on without them, or to restore a backup, run \"{}\" and start again",
+            accept_loss_command(&absolute(dir))
+        )),
+    }
+}
+
+/// A folder's name that is valid in any shell on this host.
+pub(super) fn absolute(dir: &Path) -> String {
+    std::path::absolute(dir).as_deref().unwrap_or(dir).display().to_string()
+}
+
+/// Repairs the locked folder of a stopped server as a start does. Returns the damage by which it lacks writes that
+/// it has acknowledged, unless the operator has accepted that.
+///
+/// # Errors
+///
+/// [`StartError`].
+pub async fn find_lost_writes(dir: &Path) -> Result<Option<Damage>, StartError> {
+    let folder = DataFolder::new(dir);
+    if folder.node().is_some() || dir.join("state").exists() {
+        Files::of_stopped(dir).await?.storage.close().await;
+    }
+    Ok(folder.unhealed_damage().filter(|_| !folder.is_loss_accepted()))
+}
