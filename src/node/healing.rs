@@ -2,15 +2,19 @@
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::atomic_file::AtomicFile;
 use base::model::accept_loss_command;
 use base::spare::{self, IfMissing};
 use server::replica::{Damage, DataFolder, find_lost_writes};
 
 use super::lock::FolderLock;
 use super::{NodeError, identity, keyring, systemd};
+
+const ID_FILES: [&str; 2] = [identity::NODE_ID_FILE, identity::RAFT_ID_FILE];
+const KEY_FILES: [&str; 3] = [access::IDENTITY_FILE, keyring::FILE, acl::AGENT_TOKENS_FILE];
 
 /// When a server goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,13 +85,39 @@ pub fn mend_file(dir: &Path, name: &str, if_missing: IfMissing) -> Result<(), No
 pub(super) fn mend_own_files(dir: &Path) -> Result<(), NodeError> {
     // Whoever removes the ids together with the data wants a new server.
     let has_data = dir.join("raft").exists() || dir.join("state").exists();
-    for name in [identity::NODE_ID_FILE, identity::RAFT_ID_FILE] {
+    for name in ID_FILES {
         mend_file(dir, name, if has_data { IfMissing::Restore } else { IfMissing::Forget })?;
     }
-    for name in [access::IDENTITY_FILE, keyring::FILE, acl::AGENT_TOKENS_FILE] {
+    for name in KEY_FILES {
         mend_file(dir, name, IfMissing::Forget)?;
     }
     Ok(())
+}
+
+/// Those files as they were at the start, for the case that the whole folder is emptied while the server runs.
+pub(super) struct OwnFiles(Vec<(PathBuf, Vec<u8>)>);
+
+impl OwnFiles {
+    pub(super) fn read(dir: &Path) -> Self {
+        let paths = ID_FILES.into_iter().chain(KEY_FILES).map(|name| dir.join(name));
+        Self(
+            paths
+                .filter_map(|path| std::fs::read(&path).ok().map(|content| (path, content)))
+                .collect(),
+        )
+    }
+
+    /// Writes the files that are gone together with their spare copies.
+    pub(super) fn restore_missing(&self) -> Result<(), NodeError> {
+        for (path, content) in &self.0 {
+            if !path.exists() && !spare::path_of(path).exists() {
+                let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+                let written = created.and_then(|()| AtomicFile::new(path).private().write(content));
+                written.map_err(|error| NodeError::file(path, &error))?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Starts this process again, after its work has stopped. systemd does that itself after the returned error, and

@@ -47,8 +47,6 @@ pub fn validate(config: &Config) -> Result<(), String> {
 /// error.
 pub fn run(mut config: Config, args: &[String]) -> ExitCode {
     let is_configured_server = config.server;
-    let mended = config.data_dir.as_deref().map_or(Ok(()), mend_if_server);
-    secure::apply_role(&mut config);
     let logs = LogOptions {
         level: config.log_level.clone(),
         json: config.log_json,
@@ -68,9 +66,10 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
     let data_dir = config.data_dir.clone();
     let ran = init_logs(&logs)
         .map_err(|error| NodeError::Config(error.to_string()))
-        .and_then(|logs| mended.map(|()| logs))
-        .and_then(|logs| Ok((logs, runtimes(config.server).map_err(NodeError::Runtime)?)))
-        .and_then(|((logs, monitor), (main, raft))| {
+        .and_then(|(logs, monitor)| {
+            data_dir.as_deref().map_or(Ok(()), mend_if_server)?;
+            secure::apply_role(&mut config);
+            let (main, raft) = runtimes(config.server).map_err(NodeError::Runtime)?;
             // Raft's runtime is dropped after the main one has finished its work.
             let raft = raft.as_ref().unwrap_or(&main).handle().clone();
             let start = Start { args, is_configured_server, logs, monitor, raft_runtime: raft };
@@ -155,7 +154,11 @@ async fn run_until_stopped(config: Config, start: Start<'_>) -> Result<Afterward
     support::failpoint!("start.ready.after");
     let new_address = Box::pin(wait_for_new_address(local.config.bind_addr, args));
     let new_role = local.identity.role_changed(is_configured_server);
+    let own_files = healing::OwnFiles::read(data_dir.path());
     let outcome = node.serve(signals, &reloading, new_address, new_role).await;
+    if matches!(outcome, Ok(Afterwards::StartAgain(healing::HEALS_DAMAGE))) {
+        own_files.restore_missing()?;
+    }
     drop(pid_file);
     outcome
 }

@@ -1,4 +1,4 @@
-//! What only a server has: the store, replicated by Raft. No other crate uses RocksDB or Raft.
+//! What only a server has: the store, replicated by Raft. No other crate uses RocksDB or runs Raft.
 //!
 //! [`store`] is the state machine, [`watch`] notifies blocking reads, and [`replica`] puts both together
 //! with Raft. Start reading at [`replica`].

@@ -72,10 +72,7 @@ impl fmt::Display for Cause {
                 let cure = if *is_key_refused { OTHER_KEY } else { "" };
                 write!(f, "this agent has not joined its cluster: {why}{cure}")
             }
-            Self::Alone => f.write_str(
-                "there is no leader, and this host knows no other member. If it has left a \
-                 cluster, run the line here that \"portolan cluster token\" prints on a member",
-            ),
+            Self::Alone => f.write_str(ALONE),
             Self::NoLeader => f.write_str(
                 "there is no leader: nothing can be written. A quorum, more than half of the \
                  servers, must run and reach each other",
@@ -149,6 +146,9 @@ fn with_hosts((version, hosts): &(String, Vec<String>)) -> String {
         _ => format!("{version} on {} hosts", hosts.len()),
     }
 }
+
+const ALONE: &str = "there is no leader, and this host knows no other member. If it has left a \
+    cluster, run the line here that \"portolan cluster token\" prints on a member";
 
 /// The cure for an agent whose key is not that of its cluster.
 const OTHER_KEY: &str = ". \"portolan cluster token\" on a server prints a line with the key of the \

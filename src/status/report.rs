@@ -106,14 +106,7 @@ impl Report {
         let agent: Agent = agent.context("Error asking the agent")?;
         let members = api.json("agent/members", &[]).await;
         let leader = api.json("status/leader", &[]).await;
-        let catalog = async {
-            let services: BTreeMap<String, Vec<String>> =
-                api.json("catalog/services", stale).await?;
-            let mut checks: Vec<Check> = api.json("health/state/any", FAILING).await?;
-            checks.retain(|check| !check.is_of_balancer());
-            anyhow::Ok((services.len(), checks, api.json("catalog/nodes", stale).await?))
-        };
-        let (catalog, damage) = tokio::join!(catalog, super::damage::read(api));
+        let catalog = read_catalog(api).await;
         let unreadable = catalog.as_ref().err().map(|error| format!("{error:#}"));
         let (services, checks, nodes) = catalog.unwrap_or_default();
         let leader: String = leader.unwrap_or_default();
@@ -140,10 +133,13 @@ impl Report {
             } else {
                 (Some(Vec::new()), Summary::default())
             };
+        let is_reachable = unreadable.is_none()
+            || members.iter().any(|member| member.is_server() && member.is_alive());
         Ok(Self {
             conditions: servers::read(api, !leader.is_empty()).await,
             openness: Openness::of(&agent),
-            damage,
+            // Otherwise no server answers, and a second wait would only delay the report.
+            damage: if is_reachable { super::damage::read(api).await } else { Ok(Vec::new()) },
             of_networks,
             of_projects,
             deployments,
@@ -170,6 +166,15 @@ impl Report {
             runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })
     }
+}
+
+/// The number of services, the checks that don't pass, and the nodes.
+async fn read_catalog(api: &impl Source) -> Result<(usize, Vec<Check>, Vec<Node>)> {
+    let stale: &[(&str, &str)] = &[("stale", "")];
+    let services: BTreeMap<String, Vec<String>> = api.json("catalog/services", stale).await?;
+    let mut checks: Vec<Check> = api.json("health/state/any", FAILING).await?;
+    checks.retain(|check| !check.is_of_balancer());
+    Ok((services.len(), checks, api.json("catalog/nodes", stale).await?))
 }
 
 /// What hosts report to be wrong without a test, each with its cure. An earlier version reports nothing.

@@ -40,9 +40,9 @@ impl fmt::Display for ServerProblem {
                         f.write_str("does not answer the leader, or can't connect to it")
                     }
                     ServerStanding::Lagging => write!(f, "is {behind} entries behind the leader"),
-                    ServerStanding::Refilling => f.write_str(
-                        "has lost data, as if its disk was set back or damaged, and gets it again",
-                    ),
+                    ServerStanding::Refilling => {
+                        f.write_str("has lost data, as if its disk was set back, and gets it again")
+                    }
                 }?;
                 f.write_str(if *is_last {
                     ". Until that changes, stop no other server"

@@ -12,7 +12,7 @@ use super::files::{
 use crate::harness::{Agent, Cluster, Role, free_address, is_consul, until};
 
 const VERIFY: &[&str] = &["operator", "verify"];
-const SOUND: &str = "All files are whole.";
+const SOUND: &str = "The logs, states and snapshots are whole.";
 
 /// The leader comes first.
 async fn three(fragments: &[&str]) -> [Agent; 3] {

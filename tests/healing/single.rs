@@ -48,6 +48,15 @@ async fn it_rebuilds_from_the_whole_copy_and_loses_writes_only_when_told() {
     assert_eq!(count_keys(&server).await, 13);
     wait_for(&server, &["status"], "raft-id: it differs from its spare copy").await;
     assert!(!data.join("accept-loss").exists(), "the operator's word counts once");
+    wait_for(&server, &["status"], "were given up with accept-loss").await;
+
+    // Memory has everything.
+    for path in fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path()) {
+        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+    }
+    assert_eq!(server.command(&["operator", "verify"]).await.0, 2);
+    wait_for(&server, &["operator", "verify"], "are whole").await;
+    assert_eq!(count_keys(&server).await, 13);
 }
 
 #[tokio::test]

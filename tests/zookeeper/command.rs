@@ -19,7 +19,8 @@ async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
     c.stop().await.start("").fails_with("belongs to an ensemble").await;
     a.create("/second").await;
     a.stop().await;
-    b.stop().await.lose("wal").start(&lines).fails_with("portolan-log is missing").await;
+    b.stop().await.lose("wal").start(&lines).logs("found damage").await;
+    b.stop().await;
 
     // These two are a majority of the lines, but neither has the second write.
     c.start(&lines);

@@ -159,7 +159,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         number: "B19",
         description: "a non-voter counts towards the quorum when a server is removed (openraft's own quorum count can't be patched)",
-        files: "src/server/replica/autopilot/plan.rs",
+        files: "src/autopilot/plan.rs",
         symptom: "a removal loses the quorum",
         expected: &[Layer::Unit, Layer::Processes],
     },

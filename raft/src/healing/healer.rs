@@ -202,6 +202,9 @@ impl Healer {
 
         match settlement {
             Settlement::UpTo(up_to) if up_to < loss.up_to => {
+                if is_accepted && loss.certain > Some(up_to) {
+                    self.history.update(|history| history.note_loss(up_to.index)).await;
+                }
                 tracing::info!(
                     entry = up_to.index,
                     is_accepted,

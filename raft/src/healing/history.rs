@@ -60,6 +60,19 @@ impl History {
         self.incidents.drain(..self.incidents.len().saturating_sub(INCIDENTS_MAX));
     }
 
+    /// Says in the open incidents that the writes after the entry `kept` are given up.
+    pub(super) fn note_loss(&mut self, kept: u64) {
+        tracing::warn!(kept, "going on without the later entries, as the operator has accepted");
+        for Incident { damage, .. } in
+            self.incidents.iter_mut().filter(|incident| !incident.is_healed)
+        {
+            damage.what = format!(
+                "writes after entry {kept} were given up with accept-loss; {}",
+                damage.what
+            );
+        }
+    }
+
     /// Marks the incidents that `is_healed` selects.
     pub(super) fn heal(&mut self, is_healed: impl Fn(&Damage) -> bool) {
         for incident in &mut self.incidents {

@@ -38,13 +38,13 @@ impl Findings {
 
         let mut loss =
             find_loss(&salvage, &stored, had).map(|loss| loss.and(stored.loss)).or(stored.loss);
+        let mut is_given_up = false;
         let has_unknown_peers = members.at.is_none() && stored.has_peers;
         if !has_unknown_peers
             && (members.other_voters(stored.node).is_empty() || is_single(&members, &stored))
         {
-            if loss.take().is_some_and(|loss| !loss.is_only_torn())
-                && !self.folder.is_loss_accepted()
-            {
+            is_given_up = loss.take().is_some_and(|loss| !loss.is_only_torn());
+            if is_given_up && !self.folder.is_loss_accepted() {
                 let damage = self.damage.pop().expect("a repair has a cause");
                 let [kept, had] =
                     [salvage.end(), had].map(|last| last.map_or(0, |last| last.index));
@@ -53,7 +53,12 @@ impl Findings {
             restore_membership(&mut salvage, &members);
         }
 
-        Ok(self.carry_out(&salvage, loss, members)?)
+        self.carry_out(&salvage, loss, members)?;
+        if is_given_up {
+            self.history
+                .store(|history| history.note_loss(salvage.end().map_or(0, |last| last.index)))?;
+        }
+        Ok(())
     }
 
     fn newest_members(&self, salvage: &Salvage) -> Result<Members, Fault> {

@@ -226,7 +226,7 @@ fn open_records(node: NodeId, folder: &DataFolder) -> Result<(SuperblockFile, Hi
     match (&superblock, &history) {
         (Some(_), None) => damage.push(Damage::at(&folder.history(), "it is missing")),
         (None, Some(history)) if history.node != 0 => {
-            damage.push(Damage::at(&folder.superblock(), "it is missing"))
+            damage.push(Damage::at(&folder.superblock(), "it is missing"));
         }
         _ => {}
     }

@@ -116,7 +116,7 @@ pub(super) fn discard(path: &Path) {
         Ok(path) => remove(&path),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot remove an unused snapshot")
+            tracing::warn!(path = %path.display(), %error, "cannot remove an unused snapshot");
         }
     }
 }

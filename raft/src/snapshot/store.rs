@@ -62,7 +62,7 @@ impl Snapshots {
             }
             match found.open(item.path(), state) {
                 Ok(folder) if folder.position.applied >= found.applied() => {
-                    found.newest = Some(folder)
+                    found.newest = Some(folder);
                 }
                 Ok(_older) => {}
                 Err(error) => found.damage.push(error.into_damage()?),
@@ -206,7 +206,7 @@ impl SnapshotStore {
                 });
                 noted.inspect_err(|_| built.retire()).map_err(|error| Fault(error.to_string()))?;
             }
-            Ok(built)
+            Ok::<_, Fault>(built)
         });
         let built = built.await.map_err(|e| Fault(format!("checkpoint: {e}")))??;
         tracing::info!(applied = ?built.position.applied, "snapshot taken");

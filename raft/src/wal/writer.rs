@@ -159,7 +159,7 @@ impl Writer {
             Kind::Committed => self.carried.committed = flag.then_some(position),
             Kind::Blank | Kind::Normal | Kind::Membership => self.last = Some(position),
             Kind::Truncate => {
-                self.last = self.last.min(self.shared.index.lock().before(record.index))
+                self.last = self.last.min(self.shared.index.lock().before(record.index));
             }
         }
     }

@@ -9,6 +9,7 @@ const HOST_COMMANDS: &[&[&str]] = &[
     &["docker"],
     &["etcd"],
     &["keygen"],
+    &["operator", "accept-loss"],
     &["operator", "recover"],
     &["validate"],
     &["zookeeper"],

@@ -38,7 +38,7 @@ impl Verify {
         if !unchecked.is_empty() {
             return console.fail("Not all servers were checked.");
         }
-        console.print("All files are whole.")?;
+        console.print("The logs, states and snapshots are whole.")?;
         Ok(DONE)
     }
 }

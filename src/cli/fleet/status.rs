@@ -130,6 +130,7 @@ mod tests {
     /// An agent of an earlier release doesn't know the conditions of the servers.
     const NO_CONDITIONS: (u16, &str) =
         (404, "Invalid URL path: not a recognized HTTP API endpoint");
+    const NO_DAMAGE: (u16, &str) = (200, r#"{"found":[],"silent":[]}"#);
 
     fn members(lost: u8, version: &str) -> String {
         format!(
@@ -146,6 +147,7 @@ mod tests {
         let mut answers =
             vec![AGENT, (200, members), (200, leader), SERVICES, (200, checks), nodes, last];
         answers.extend((leader != "\"\"").then_some(NO_CONDITIONS));
+        answers.push(NO_DAMAGE);
         let (code, out, err, _) = COMMANDS.run_with(line, &answers);
         assert_eq!(err, "");
         (code, out)
@@ -165,6 +167,7 @@ mod tests {
                 none,
                 (answer, "no"),
                 NO_CONDITIONS,
+                NO_DAMAGE,
             ];
             let (code, out, _, _) = COMMANDS.run_with(&["status"], &answers);
             assert_eq!((code, out.contains("networks can't be read")), (expected, expected == 2));

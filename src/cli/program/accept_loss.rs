@@ -21,9 +21,10 @@ pub(super) struct AcceptLoss {
 impl AcceptLoss {
     pub(super) fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match accept_loss(&self.data_dir) {
-            Ok(Accepted::AtOnce) => {
-                console.print("Accepted. The server votes again as soon as a majority runs.")?
-            }
+            Ok(Accepted::AtOnce) => console.print(
+                "Accepted. The server votes again as soon as a majority runs. \
+                 A missing server must not come back with its old data: replace it.",
+            )?,
             Ok(Accepted::AtNextStart) => console
                 .print("Accepted. At its next start, the server goes on with what is whole.")?,
             Err(error) => return console.fail(format_args!("Error accepting the loss: {error}")),

@@ -64,7 +64,7 @@ fn open_store(state: &Path) -> Result<Result<(Store, View), Damage>, StartError>
     match Store::open(state) {
         Ok(opened) => Ok(Ok(opened)),
         Err(fault) => {
-            ReadError::from(fault.clone()).into_damage().map(Err).map_err(|_| fault.into())
+            ReadError::from(fault.clone()).into_damage().map(Err).map_err(|_same| fault.into())
         }
     }
 }
@@ -73,7 +73,8 @@ fn with_advice(error: OpenError, dir: &Path) -> raft::Fault {
     match error {
         OpenError::Fault(fault) => fault,
         OpenError::Lost { .. } => raft::Fault(format!(
-            "{error}. If a disk is not mounted, mount it. To go on without them, or to restore a backup, run \"{}\" and start again",
+            "{error}. Lost writes may include tokens and the rule that demands them. \
+             Unless you can bring the file back, run \"{}\" and start again. Then restore a backup, if you have one",
             accept_loss_command(&absolute(dir))
         )),
     }

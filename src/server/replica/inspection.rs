@@ -62,7 +62,7 @@ impl Inner {
                     return self.verify_here().await.map(Box::new).map(Inspected::Verified);
                 }
                 Inspection::Expect(mark) => {
-                    *self.comparisons.image.lock() = Some((mark, self.view.image_at(mark)))
+                    *self.comparisons.image.lock() = Some((mark, self.view.image_at(mark)));
                 }
                 Inspection::Conclude(servers) => *self.comparisons.disagreeing.lock() = servers,
                 Inspection::Reject => self.comparisons.rejected.notify_one(),

@@ -95,7 +95,14 @@ pub enum StartError {
     Store(#[from] crate::store::Fault),
     /// The log cannot be opened.
     #[error("log: {0}")]
-    Raft(#[from] raft::Fault),
+    Raft(raft::Fault),
+}
+
+/// The fault is no source of the error, or a chain of errors would show its text twice.
+impl From<raft::Fault> for StartError {
+    fn from(fault: raft::Fault) -> Self {
+        Self::Raft(fault)
+    }
 }
 
 /// Opens the store in `options.dir` and takes part in Raft on `listener`.

@@ -110,7 +110,8 @@ impl Memory {
             return Ok(Self(Arc::clone(state)));
         }
         let decoded = codec::decode(&fs::read(path.join(ROWS))?);
-        let rows: Rows = decoded.map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
+        let rows: Rows = decoded
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         Ok(Self(Arc::new(Mutex::new(State { flushed: rows.clone(), rows, ..State::default() }))))
     }
 

@@ -1,4 +1,4 @@
-//! Reads the files of a state without changing them, so that RocksDB checks their checksums.
+//! Reads the files of a state as a start would, so that RocksDB checks their checksums.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -52,6 +52,8 @@ impl Engine {
             return Err(fault.clone().into());
         }
 
+        // The log is the only copy of the last writes until this flush.
+        let flushed = self.db.flush();
         let check = || {
             let found = check_checkpoint(&self.path, throttle)?;
             if raft::position_index(&found).ok() < raft::position_index(durable).ok() {
@@ -60,7 +62,8 @@ impl Engine {
             Ok(())
         };
         // The first attempt may have met a file in the middle of a write.
-        let checked = self.db.with_lasting_files(|| check().or_else(|_: ReadError| check()));
+        let checked = flushed
+            .and_then(|()| self.db.with_lasting_files(|| check().or_else(|_: ReadError| check())));
         if self.is_replaced.load(Ordering::SeqCst) {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use autopilot::names::is_there;
 use base::lifecycle::Shutdown;
 use base::model::{Member, MemberStatus, host_port};
 use base::time;
@@ -12,7 +13,6 @@ use parking_lot::Mutex;
 use raft::NodeId;
 use tokio::time::Instant;
 
-use super::names::is_there;
 use crate::replica::handle::Inner;
 
 /// The time at which each failed member failed, by id. Every server records this, so that a new
@@ -92,8 +92,8 @@ fn redirect(inner: &Inner, current: &BTreeMap<NodeId, String>, wanted: &BTreeMap
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::tests::member;
     use super::*;
+    use autopilot::testing::member;
 
     #[test]
     fn raft_uses_the_addresses_of_living_members() {

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use autopilot::plan::peer_of;
 use base::lifecycle::Shutdown;
 use base::model::{Member, MemberStatus};
 use base::{codec, limits, time};
@@ -17,7 +18,6 @@ use parking_lot::Mutex;
 use raft::{NodeId, Peer};
 use tokio::time::Instant;
 
-use super::plan::peer_of;
 use crate::replica::handle::Inner;
 use crate::replica::leader_requests::{LeaderRequest, LeaderResponse};
 
@@ -127,8 +127,8 @@ fn chosen(members: &[Arc<Member>], expect: u32) -> Option<BTreeMap<NodeId, Peer>
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::tests::member;
     use super::*;
+    use autopilot::testing::member;
 
     fn waiting(node: NodeId) -> Member {
         let (id, name) = (format!("id{node}"), format!("n{node}"));

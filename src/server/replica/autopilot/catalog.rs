@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use autopilot::names::{Names, folded, is_there};
 use base::model::{
     AGENT_CHECK, Answer, CheckStatus, Command, Deregistration, Member, MemberStatus, NodeServices,
     Query,
@@ -17,7 +18,6 @@ use base::model::{
 use base::{limits, time};
 use tokio::time::Instant;
 
-use super::names::{Names, folded, is_there};
 use super::nodes::{self, Known, NodeAction};
 use crate::replica::handle::Inner;
 use crate::replica::leader::{self, ROUND};
@@ -318,8 +318,8 @@ fn agent_checks(inner: &Inner) -> Vec<(String, CheckStatus)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::tests::member;
     use super::*;
+    use autopilot::testing::member;
 
     #[test]
     fn a_node_without_a_member_becomes_critical_and_is_then_removed() {

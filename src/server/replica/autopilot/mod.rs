@@ -1,8 +1,8 @@
 //! Keeps Raft's membership and the catalog's nodes in line with the cluster members.
 //!
 //! Gossip detects which members are alive; only the leader acts on that. Pure functions decide what
-//! to change (`plan` for the servers in Raft, `nodes` and `names` for the catalog, `health` for the
-//! state of each server). The leader makes one change at a time and then decides again. So if the
+//! to change (the crate `autopilot` for the servers in Raft, and `nodes` for the
+//! catalog). The leader makes one change at a time and then decides again. So if the
 //! leader dies midway, the next leader can continue without any information from the old leader.
 //!
 //! The life of a server: the leader adds it as a learner, and makes it a voter when it has been
@@ -23,16 +23,13 @@
 mod addresses;
 mod bootstrap;
 mod catalog;
-mod health;
-mod names;
 mod nodes;
-mod plan;
 mod servers;
 
 pub(super) use addresses::{FailedSince, follow_members};
+pub(super) use autopilot::health::Health;
 pub(super) use bootstrap::{BootstrapPromise, bootstrap};
 pub(super) use catalog::keep_nodes;
-pub(super) use health::Health;
 pub(super) use servers::{
     Leavers, bounded, has_heir, initial_settings, keep_servers, may_be_removed, server_conditions,
     server_health, successor, watch_servers,

@@ -147,8 +147,8 @@ fn meta() -> BTreeMap<String, String> {
 mod tests {
     use std::sync::Arc;
 
-    use super::super::names::tests::member;
     use super::*;
+    use autopilot::testing::member;
 
     fn node(id: &str, address: &str) -> Node {
         Node { id: id.into(), address: address.into(), name: "n1".into(), ..Node::default() }

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use autopilot::health::{Moment, Observation};
+use autopilot::names::Names;
+use autopilot::plan::{self, ClusterView, RemovalReason, Step};
 use base::model::{
     Answer, Autopilot, Command, Feature, Index, Member, Query, ServerCondition, ServerConditions,
     ServerHealth,
@@ -13,9 +16,6 @@ use parking_lot::Mutex;
 use raft::{MembershipError, NodeId, Status};
 use uuid::Uuid;
 
-use super::health::{Moment, Observation};
-use super::names::Names;
-use super::plan::{self, ClusterView, RemovalReason, Step};
 use crate::replica::handle::Inner;
 use crate::replica::leader::{self, ROUND};
 

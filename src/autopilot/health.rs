@@ -21,24 +21,27 @@ const SYNC_MAX: Duration = Duration::from_millis(1500);
 
 /// One observation of a server by the leader.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Observation {
+pub struct Observation {
     /// The status that gossip reports.
-    pub(super) status: Option<MemberStatus>,
+    pub status: Option<MemberStatus>,
     /// How long ago the server last answered the leader; zero for the leader itself, `None` if the
     /// server has never answered, or can't connect to the leader.
-    pub(super) contact: Option<Duration>,
+    pub contact: Option<Duration>,
     /// How many entries the server lacks of those that are committed, and of the next one.
-    pub(super) behind: u64,
+    pub behind: u64,
     /// How long it takes to store a committed entry; `None` if it has never caught up with this leader.
-    pub(super) lag: Option<Duration>,
-    pub(super) round_trip: Option<Duration>,
-    pub(super) sync: Option<Duration>,
-    pub(super) is_refilling: bool,
+    pub lag: Option<Duration>,
+    /// The round trip between the leader and it, if that is measured.
+    pub round_trip: Option<Duration>,
+    /// How long its disk takes for a sync, if it reports that.
+    pub sync: Option<Duration>,
+    /// Whether it has lost entries, and gets them again.
+    pub is_refilling: bool,
 }
 
 impl Observation {
     /// Whether the cluster can count on the server. It is silent after `silence_max` without an answer.
-    pub(super) fn standing(&self, silence_max: Duration) -> ServerStanding {
+    pub fn standing(&self, silence_max: Duration) -> ServerStanding {
         if self.contact.is_none_or(|age| age > silence_max) {
             ServerStanding::Silent
         } else if self.is_refilling {
@@ -53,7 +56,7 @@ impl Observation {
     /// Whether the server is alive, answers and keeps up. A healthy server answers once a heartbeat, and a lost
     /// packet costs a round trip, so both are added to the allowed silence. The entries that are still on their
     /// way to a distant server don't count against it.
-    pub(super) fn is_healthy(&self, settings: &Autopilot, heartbeat: Duration) -> bool {
+    pub fn is_healthy(&self, settings: &Autopilot, heartbeat: Duration) -> bool {
         let delay = heartbeat + self.round_trip.unwrap_or_default();
         let silence_max = Duration::from_millis(settings.last_contact_ms).saturating_add(delay);
         self.status == Some(MemberStatus::Alive)
@@ -71,15 +74,16 @@ impl Observation {
 
 /// The same moment on the monotonic clock and on the wall clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
-    pub(super) now: Instant,
+pub struct Moment {
+    /// The time of the monotonic clock.
+    pub now: Instant,
     /// Seconds since 1970, for display.
-    pub(super) wall: u64,
+    pub wall: u64,
 }
 
 /// The health of all servers. Empty on a server that does not lead.
 #[derive(Debug, Default)]
-pub(in crate::replica) struct Health {
+pub struct Health {
     servers: BTreeMap<NodeId, Record>,
 }
 
@@ -95,7 +99,7 @@ struct Record {
 
 impl Health {
     /// Records one observation of all servers. `seen` says for each server whether it is healthy.
-    pub(super) fn record(&mut self, seen: &BTreeMap<NodeId, bool>, at: Moment) {
+    pub fn record(&mut self, seen: &BTreeMap<NodeId, bool>, at: Moment) {
         self.servers.retain(|node, _| seen.contains_key(node));
         for (node, healthy) in seen {
             let fresh = Record { healthy: *healthy, since: at, doubted: false };
@@ -112,18 +116,18 @@ impl Health {
 
     /// Whether a server is healthy, and since when in seconds since 1970; `None` before the first
     /// observation.
-    pub(super) fn of(&self, node: NodeId) -> Option<(bool, u64)> {
+    pub fn of(&self, node: NodeId) -> Option<(bool, u64)> {
         self.servers.get(&node).map(|record| (record.healthy, record.since.wall))
     }
 
     /// Whether a server has been healthy for `span`.
-    pub(super) fn is_stable(&self, node: NodeId, span: Duration, now: Instant) -> bool {
+    pub fn is_stable(&self, node: NodeId, span: Duration, now: Instant) -> bool {
         let record = self.servers.get(&node).filter(|record| record.healthy && !record.doubted);
         record.is_some_and(|record| now.saturating_duration_since(record.since.now) >= span)
     }
 
     /// Removes all records, because this server no longer leads.
-    pub(in crate::replica) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.servers.clear();
     }
 }

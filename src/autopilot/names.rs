@@ -10,22 +10,22 @@ use std::sync::Arc;
 use base::model::{Member, MemberStatus};
 
 /// Whether a member takes part in the cluster. A member that is about to leave takes part too.
-pub(super) fn is_there(member: &Member) -> bool {
+pub fn is_there(member: &Member) -> bool {
     matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving)
 }
 
 /// The name in lower case. Names are compared in this form.
-pub(super) fn folded(name: &str) -> String {
+pub fn folded(name: &str) -> String {
     name.to_lowercase()
 }
 
 /// Which members own their names, and which are refused.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub struct Names {
     /// The owner of each name.
-    pub(super) owners: Vec<Arc<Member>>,
+    pub owners: Vec<Arc<Member>>,
     /// Each living member whose name belongs to another living member, together with that owner.
-    pub(super) refused: Vec<(Arc<Member>, Arc<Member>)>,
+    pub refused: Vec<(Arc<Member>, Arc<Member>)>,
 }
 
 impl Names {
@@ -36,7 +36,7 @@ impl Names {
     /// If only one member is alive, it owns the name. If several members are alive, the member
     /// whose id is in the catalog keeps the name. If the catalog contains none of their ids, the
     /// member that joined first gets the name.
-    pub(super) fn of(members: &[Arc<Member>], known: impl Fn(&str) -> Option<String>) -> Self {
+    pub fn of(members: &[Arc<Member>], known: impl Fn(&str) -> Option<String>) -> Self {
         let mut by_name: BTreeMap<String, Vec<&Arc<Member>>> = BTreeMap::new();
         for member in members {
             by_name.entry(folded(&member.name)).or_default().push(member);
@@ -62,37 +62,15 @@ impl Names {
     }
 
     /// Whether another living member owns the name of `member`.
-    pub(super) fn refuses(&self, member: &Member) -> bool {
+    pub fn refuses(&self, member: &Member) -> bool {
         self.refused.iter().any(|(refused, _)| refused.id == member.id)
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-
-    /// A server with this id, name and number.
-    pub(in crate::replica::autopilot) fn member(
-        id: &str,
-        name: &str,
-        raft: u64,
-        status: MemberStatus,
-    ) -> Member {
-        Member {
-            id: id.to_owned(),
-            name: name.to_owned(),
-            address: format!("10.0.0.{raft}"),
-            port: 8301,
-            server_port: 8300,
-            datacenter: "dc1".to_owned(),
-            expect: 0,
-            bootstrapped: true,
-            tags: BTreeMap::new(),
-            status,
-            generation: raft,
-            raft,
-        }
-    }
+    use crate::testing::member;
 
     /// Members (id, generation, status), the id in the catalog, the owner, the refused ones.
     type Row = (

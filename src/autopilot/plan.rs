@@ -21,32 +21,32 @@ use super::names::{Names, is_there};
 
 /// Everything that a decision depends on.
 #[derive(Debug)]
-pub(super) struct ClusterView<'a> {
+pub struct ClusterView<'a> {
     /// The id of the cluster, if it has one.
-    pub(super) id: Option<Uuid>,
+    pub id: Option<Uuid>,
     /// Raft as the leader sees it.
-    pub(super) raft: &'a Status,
+    pub raft: &'a Status,
     /// How long ago each of the other servers last answered the leader.
-    pub(super) contacts: &'a BTreeMap<NodeId, Duration>,
+    pub contacts: &'a BTreeMap<NodeId, Duration>,
     /// A server that was silent for longer than this counts as not answering.
-    pub(super) silence_max: Duration,
+    pub silence_max: Duration,
     /// The cluster members, servers and others.
-    pub(super) members: &'a [Arc<Member>],
+    pub members: &'a [Arc<Member>],
     /// Which member owns which name.
-    pub(super) names: &'a Names,
+    pub names: &'a Names,
     /// The autopilot settings.
-    pub(super) settings: &'a Autopilot,
+    pub settings: &'a Autopilot,
     /// The learners that have been healthy for long enough to get a vote.
-    pub(super) stable: &'a BTreeSet<NodeId>,
+    pub stable: &'a BTreeSet<NodeId>,
     /// The servers that asked to be removed.
-    pub(super) leavers: &'a BTreeSet<NodeId>,
+    pub leavers: &'a BTreeSet<NodeId>,
     /// Whether gossip has had the time to report all members.
-    pub(super) settled: bool,
+    pub settled: bool,
 }
 
 /// One membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// Completes an interrupted change of voters.
     Settle,
     /// Adds a server as a learner.
@@ -61,7 +61,7 @@ pub(super) enum Step {
 
 /// Why a server is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RemovalReason {
+pub enum RemovalReason {
     /// A server with the same id has joined with a new disk.
     Replaced,
     /// The server left.
@@ -74,7 +74,7 @@ pub(super) enum RemovalReason {
 
 impl RemovalReason {
     /// The reason as text for the log.
-    pub(super) fn text(self) -> &'static str {
+    pub fn text(self) -> &'static str {
         match self {
             Self::Replaced => "its id came back with another disk",
             Self::Left => "it left",
@@ -86,7 +86,7 @@ impl RemovalReason {
 
 /// The membership changes that are possible at present, the most urgent first. When one of them has
 /// succeeded, the caller must call this again, because the other steps may no longer be safe.
-pub(super) fn steps(cluster: &ClusterView<'_>) -> Vec<Step> {
+pub fn steps(cluster: &ClusterView<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
     steps.extend(cluster.raft.joint.then_some(Step::Settle));
     steps.extend(updates(cluster));
@@ -98,7 +98,7 @@ pub(super) fn steps(cluster: &ClusterView<'_>) -> Vec<Step> {
 }
 
 /// The reason why an operator must not remove a server at present; `None` if the removal is safe.
-pub(super) fn objection(cluster: &ClusterView<'_>, node: NodeId) -> Option<String> {
+pub fn objection(cluster: &ClusterView<'_>, node: NodeId) -> Option<String> {
     if !cluster.raft.voters.contains(&node) || cluster.can_remove(node) {
         return None;
     }
@@ -117,7 +117,7 @@ pub(super) fn objection(cluster: &ClusterView<'_>, node: NodeId) -> Option<Strin
 
 /// The server that should lead next: one of the other voters that answer. Servers that are about to
 /// leave are chosen last. Among the others, the server with the longest log is chosen.
-pub(super) fn successor(cluster: &ClusterView<'_>) -> Option<NodeId> {
+pub fn successor(cluster: &ClusterView<'_>) -> Option<NodeId> {
     let others = cluster.raft.voters.iter().copied();
     let fit = others.filter(|node| *node != cluster.raft.node && cluster.answers(*node));
     fit.max_by_key(|node| {
@@ -128,19 +128,19 @@ pub(super) fn successor(cluster: &ClusterView<'_>) -> Option<NodeId> {
 }
 
 /// Whether a learner answers the leader and stays in the cluster.
-pub(super) fn has_heir(cluster: &ClusterView<'_>) -> bool {
+pub fn has_heir(cluster: &ClusterView<'_>) -> bool {
     cluster.raft.learners.iter().any(|node| cluster.answers(*node) && cluster.may_vote(*node))
 }
 
 /// Whether the server with this number has announced that it leaves.
-pub(super) fn is_leaving(members: &[Arc<Member>], node: NodeId) -> bool {
+pub fn is_leaving(members: &[Arc<Member>], node: NodeId) -> bool {
     let leaves = |status| matches!(status, MemberStatus::Leaving | MemberStatus::Left);
     members.iter().any(|member| member.raft == node && leaves(member.status))
 }
 
 impl ClusterView<'_> {
     /// The member with this number in Raft.
-    pub(super) fn member(&self, node: NodeId) -> Option<&Arc<Member>> {
+    pub fn member(&self, node: NodeId) -> Option<&Arc<Member>> {
         self.members.iter().find(|member| member.raft == node)
     }
 
@@ -299,7 +299,7 @@ fn promotions(cluster: &ClusterView<'_>) -> Vec<Step> {
 }
 
 /// The entry of a member in Raft's membership.
-pub(super) fn peer_of(member: &Member) -> Peer {
+pub fn peer_of(member: &Member) -> Peer {
     Peer {
         id: member.id.clone(),
         name: member.name.clone(),
@@ -311,8 +311,8 @@ pub(super) fn peer_of(member: &Member) -> Peer {
 mod tests {
     use base::model::CLUSTER_TAG;
 
-    use super::super::names::tests::member;
     use super::*;
+    use crate::testing::member;
 
     /// A cluster as text: `1+` is a voter that answers, `1-` a voter that does not, `1l` a learner
     /// that answers, `1x` a learner that does not. The first server leads.
