@@ -46,7 +46,7 @@ async fn it_rebuilds_from_the_whole_copy_and_loses_writes_only_when_told() {
     follow_advice(&message).await;
     server.start();
     assert_eq!(count_keys(&server).await, 13);
-    wait_for(&server, &["status"], "raft-id: it differs from its spare copy").await;
+    wait_for(&server, &["status"], "it differs from its spare copy").await;
     assert!(!data.join("accept-loss").exists(), "the operator's word counts once");
     wait_for(&server, &["status"], "were given up with accept-loss").await;
 
