@@ -24,7 +24,7 @@ async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
 
     // These two are a majority of the lines, but neither has the second write.
     c.start(&lines);
-    b.lose("portolan").start(&lines).logs("waits until the ensemble adds it").await;
+    b.wipe().start(&lines).logs("waits until the ensemble adds it").await;
     a.start(&lines);
     assert!(b.has("/second").await);
     drop(a);
