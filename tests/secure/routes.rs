@@ -13,7 +13,7 @@ use crate::endpoints::{FLEET_ROUTES, is_open};
 use crate::harness::{is_consul, skip, until};
 
 /// The routes that a user without the right to use Docker may only read.
-const OF_OPERATORS: [&str; 8] = [
+const OF_OPERATORS: [&str; 9] = [
     "/v1/agent/join/",
     "/v1/agent/leave",
     "/v1/agent/force-leave/",
@@ -21,6 +21,7 @@ const OF_OPERATORS: [&str; 8] = [
     "/v1/agent/token/",
     "/v1/operator/",
     "/v1/internal/network",
+    "/v1/internal/verify",
     "/v1/snapshot",
 ];
 
