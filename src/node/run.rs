@@ -69,6 +69,7 @@ pub fn run(mut config: Config, args: &[String]) -> ExitCode {
         .and_then(|(logs, monitor)| {
             data_dir.as_deref().map_or(Ok(()), mend_if_server)?;
             secure::apply_role(&mut config);
+            secure::found_only_once(&mut config);
             let (main, raft) = runtimes(config.server).map_err(NodeError::Runtime)?;
             // Raft's runtime is dropped after the main one has finished its work.
             let raft = raft.as_ref().unwrap_or(&main).handle().clone();

@@ -82,6 +82,25 @@ pub(super) fn apply_role(config: &mut Config) {
     config.server = is_server;
 }
 
+/// Keeps the first server from founding a second cluster after the loss of its whole data folder.
+///
+/// `cluster create -no-start` has to leave `bootstrap = true` in the configuration. But the founder removes the secret of the
+/// authority once its cluster has that, and this shows outside the data folder that there is a cluster.
+pub(super) fn found_only_once(config: &mut Config) {
+    let secure = &config.secure;
+    let has_founded = secure.authority.is_some()
+        && secure.authority_file.as_ref().is_some_and(|file| !file.exists());
+    let is_empty = config.data_dir.as_deref().is_some_and(|dir| !identity::has_log(dir));
+    if config.expect() == 1 && has_founded && is_empty {
+        tracing::warn!(
+            "this host has founded a cluster, but its data folder is empty. It waits for the other servers. \
+             If there are none, \"portolan cluster create -no-start\" says how to start over"
+        );
+        config.bootstrap = false;
+        config.bootstrap_expect = u32::try_from(FIRST_SERVERS).expect("the number is small");
+    }
+}
+
 /// Deletes the replica of a server that was demoted, because it has the secrets of the cluster. The folder
 /// must be locked.
 pub(super) fn delete_old_replica(data_dir: &Path) -> Result<(), NodeError> {

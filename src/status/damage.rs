@@ -8,6 +8,8 @@ use super::report::{Report, Source};
 use super::servers::ServerProblem;
 
 /// Asks any server. An agent of an earlier release knows nothing.
+///
+/// Servers that give no answer are left out. The leader reports those that are silent or lack entries.
 pub(super) async fn read<S: Source>(api: &S) -> Result<Vec<DataFinding>, ServerProblem> {
     match api.json::<DataFindings>("internal/damage", &[]).await {
         Ok(findings) => Ok(findings.found),

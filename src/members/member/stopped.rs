@@ -102,9 +102,9 @@ async fn save<M: Machine, T>(
     for name in DataFolder::RECORDS.into_iter().filter(|name| folder.join(name).exists()) {
         copy_all(&folder.join(name), &copy.join(name))?;
     }
-    if DataFolder::new(folder).is_loss_accepted() {
+    let is_loss_accepted = DataFolder::new(folder).is_loss_accepted();
+    if is_loss_accepted {
         DataFolder::new(&copy).accept_loss().map_err(in_file(&copy))?;
-        DataFolder::new(folder).forget_acceptance().map_err(in_file(folder))?;
     }
     drop(lock);
 
@@ -119,7 +119,13 @@ async fn save<M: Machine, T>(
         let file = AtomicFile::new(target).private().through(scratch.path().join("backup"));
         file.write_with(&mut |file| write(machine, file)).map(|()| summarize(machine))
     });
-    Ok(Box::pin(saved).await?.map_err(in_file(target))?)
+    let summary = Box::pin(saved).await?.map_err(in_file(target))?;
+
+    // The operator's word counts once.
+    if is_loss_accepted {
+        DataFolder::new(folder).forget_acceptance().map_err(in_file(folder))?;
+    }
+    Ok(summary)
 }
 
 fn copy_all(from: &Path, to: &Path) -> Result<(), NodeError> {
