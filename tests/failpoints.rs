@@ -74,7 +74,7 @@ fn the_tables_list_all_failpoints_of_the_source() {
 }
 
 /// Sends a command to a server's failpoint socket, and returns the first line of the response.
-fn send_command(socket: &Path, line: &str) -> String {
+pub(crate) fn send_command(socket: &Path, line: &str) -> String {
     let mut stream = UnixStream::connect(socket).expect("the server listens");
     writeln!(stream, "{line}").expect("the command is sent");
     let mut answer = String::new();

@@ -116,6 +116,36 @@ async fn a_whole_cluster_restarts_with_new_addresses() {
 }
 
 /// Its host refuses connections, so nobody waits for its silence, however long that would be.
+/// A node waits nine heartbeats for a leader, and its first election is due after at most seven.
+#[tokio::test]
+async fn the_wait_before_the_first_vote_ends_when_all_voters_have_answered() {
+    const HEARTBEAT: Duration = Duration::from_mins(2);
+    let mut cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    cluster.tune = |options| {
+        options.heartbeat = HEARTBEAT;
+        options.election = (HEARTBEAT * 10, HEARTBEAT * 20);
+    };
+    for id in 1..=3 {
+        cluster.start(id).await;
+    }
+
+    // The clock moves in small steps, between which messages travel in real time.
+    for _ in 0..80 {
+        if timeout(Duration::from_millis(200), cluster.leader()).await.is_ok() {
+            break;
+        }
+        tokio::time::pause();
+        tokio::time::advance(HEARTBEAT / 10).await;
+        tokio::time::resume();
+    }
+    cluster.leader().await;
+    cluster.stop_all().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_process_has_ended_is_replaced_at_once() {
     let patient =

@@ -15,7 +15,7 @@ const VERIFY: &[&str] = &["operator", "verify"];
 const SOUND: &str = "The logs, states and snapshots are whole.";
 
 /// The leader comes first.
-async fn three(fragments: &[&str]) -> [Agent; 3] {
+pub(super) async fn three(fragments: &[&str]) -> [Agent; 3] {
     let mut cluster = Cluster::start_with(fragments).await;
     let leader = cluster.leader().await;
     cluster.servers.swap(0, leader);

@@ -2,5 +2,6 @@
 
 mod cluster;
 mod files;
+mod interruptions;
 mod members;
 mod single;

@@ -85,12 +85,16 @@ impl Findings {
         let copy =
             if self.history.get().needs_copy { folder.copy().join("again") } else { folder.copy() };
         copy_aside(folder, &copy).map_err(|error| Fault::at(&copy, error))?;
+        failpoint!("repair.copy.after");
+
         self.history.store(|history| {
             history.node = self.superblock.get().node;
             history.members = members;
             history.needs_copy = true;
             self.damage.drain(..).for_each(|damage| history.add(damage));
         })?;
+        failpoint!("repair.history.after");
+
         self.superblock
             .store(|content| content.loss = loss)
             .map_err(|error| Fault(error.to_string()))?;
@@ -101,7 +105,9 @@ impl Findings {
                 .map_err(|error| Fault::at(&path, error))?;
         }
 
+        failpoint!("repair.log.before");
         salvage.write(&folder.log())?;
+        failpoint!("repair.log.after");
         if let (None, Some(state)) = (&self.state, &folder.state) {
             clear(state).map_err(|error| Fault::at(state, error))?;
         }

@@ -204,6 +204,7 @@ impl Salvage {
             self.write_segment(&temporary, number)?;
             fs::rename(temporary, folder.path(number))?;
             sync_dir(dir)?;
+            failpoint!("repair.log.before_removal");
             old.into_iter().try_for_each(|number| fs::remove_file(folder.path(number)))?;
             sync_dir(dir)
         };

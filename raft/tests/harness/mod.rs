@@ -154,7 +154,8 @@ pub(crate) struct Node {
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     dir: TempDir,
-    tune: fn(&mut Options),
+    /// Changes the options of each node that starts.
+    pub(crate) tune: fn(&mut Options),
 }
 
 impl Cluster {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use autopilot::names::{Names, folded, is_there};
+use autopilot::nodes::{self, Known, NodeAction};
 use base::model::{
     AGENT_CHECK, Answer, CheckStatus, Command, Deregistration, Member, MemberStatus, NodeServices,
     Query,
@@ -18,7 +19,6 @@ use base::model::{
 use base::{limits, time};
 use tokio::time::Instant;
 
-use super::nodes::{self, Known, NodeAction};
 use crate::replica::handle::Inner;
 use crate::replica::leader::{self, ROUND};
 

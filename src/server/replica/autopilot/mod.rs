@@ -1,8 +1,7 @@
 //! Keeps Raft's membership and the catalog's nodes in line with the cluster members.
 //!
 //! Gossip detects which members are alive; only the leader acts on that. Pure functions decide what
-//! to change (the crate `autopilot` for the servers in Raft, and `nodes` for the
-//! catalog). The leader makes one change at a time and then decides again. So if the
+//! to change (the crate `autopilot`). The leader makes one change at a time and then decides again. So if the
 //! leader dies midway, the next leader can continue without any information from the old leader.
 //!
 //! The life of a server: the leader adds it as a learner, and makes it a voter when it has been
@@ -23,7 +22,6 @@
 mod addresses;
 mod bootstrap;
 mod catalog;
-mod nodes;
 mod servers;
 
 pub(super) use addresses::{FailedSince, follow_members};

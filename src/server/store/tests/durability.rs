@@ -479,3 +479,31 @@ fn damage_that_only_a_checkpoint_meets_is_reported() {
     let damage = store.read_back()(&raft::Throttle::default()).unwrap_err().into_damage().unwrap();
     assert!(damage.file.contains("OPTIONS"), "{damage}");
 }
+
+#[test]
+fn writes_go_on_after_a_compaction_has_met_damage() {
+    let dir = folder();
+    let (mut store, view) = filled(dir.path());
+    store.flush().unwrap();
+    for entry in fs::read_dir(dir.path().join("state-0")).unwrap().flatten() {
+        if entry.path().extension().is_some_and(|end| end == "sst") {
+            let mut bytes = fs::read(entry.path()).unwrap();
+            bytes[10] ^= 1;
+            fs::write(entry.path(), bytes).unwrap();
+        }
+    }
+
+    // Each flush adds a file, and RocksDB merges them when it has four.
+    let mut write = |round: u32| {
+        let entry = envelope(0, Vec::new(), &command(&format!("set a/2 {round}")).unwrap());
+        fill(&mut store, &[entry], 1);
+        store.flush()
+    };
+    assert!((0..100).any(|round| write(round).is_err()), "no compaction has read the file");
+    assert!((100..103).any(|round| write(round).is_ok()), "the files were not written anew");
+
+    store.read_back()(&raft::Throttle::default()).unwrap_err().into_damage().unwrap();
+    drop(store);
+    let (_store, reopened) = Store::open(dir.path()).unwrap();
+    assert_eq!(reopened.digest_with_position(), view.digest_with_position());
+}

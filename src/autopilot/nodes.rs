@@ -15,20 +15,25 @@ const FAILED: &str = "Agent not live or unreachable";
 
 /// What the catalog contains for a node name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Known {
+pub struct Known {
     /// The node with its services.
-    pub(super) node: Option<NodeServices>,
+    pub node: Option<NodeServices>,
     /// The status of its `serfHealth` check.
-    pub(super) health: Option<CheckStatus>,
+    pub health: Option<CheckStatus>,
 }
 
 /// What the leader does with the node of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum NodeAction {
+pub enum NodeAction {
     /// Nothing.
     None,
-    /// Registers what the catalog lacks. `after` is the id of the node that had the name before.
-    Register { registration: Box<Registration>, after: Option<String> },
+    /// Registers what the catalog lacks.
+    Register {
+        /// The node with its check, and the service of a server.
+        registration: Box<Registration>,
+        /// The id of the node that had the name before.
+        after: Option<String>,
+    },
     /// The name belongs to another node, which may still come back.
     Wait,
     /// Sets the `serfHealth` check to critical.
@@ -39,7 +44,7 @@ pub(super) enum NodeAction {
 
 /// Decides what to do for `member`, which must be the owner of its name. `gone` gets the id of a
 /// node and returns true only if certainly no member with this id takes part in the cluster.
-pub(super) fn action(member: &Member, known: &Known, gone: impl Fn(&str) -> bool) -> NodeAction {
+pub fn action(member: &Member, known: &Known, gone: impl Fn(&str) -> bool) -> NodeAction {
     let holder = known.node.as_ref().map(|known| known.node.id.as_str());
     let own = holder.is_some_and(|id| id.is_empty() || id.eq_ignore_ascii_case(&member.id));
     match member.status {
@@ -71,7 +76,7 @@ fn register(member: &Member, known: &Known, after: Option<String>) -> NodeAction
 }
 
 /// Sets the `serfHealth` check of a node to critical.
-pub(super) fn critical(node: &str) -> CheckUpdate {
+pub fn critical(node: &str) -> CheckUpdate {
     CheckUpdate {
         node: node.to_owned(),
         check: AGENT_CHECK.to_owned(),
@@ -148,7 +153,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use autopilot::testing::member;
+    use crate::testing::member;
 
     fn node(id: &str, address: &str) -> Node {
         Node { id: id.into(), address: address.into(), name: "n1".into(), ..Node::default() }

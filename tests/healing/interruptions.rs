@@ -1,0 +1,98 @@
+//! A second fault in the middle of a healing: a crash, a downgrade, or a snapshot that is damaged on its way.
+
+use std::fs;
+
+use super::cluster::three;
+use super::files::{LIMIT, count_keys, find, flip, newest_segment, wait_for, write_keys};
+use crate::failpoints::send_command;
+use crate::harness::{Agent, released, setting, until};
+
+/// Leaves all three stopped, and five new writes only on the first.
+async fn damage_one_of_two_copies(servers: [&mut Agent; 3], name: &str) {
+    let [whole, damaged, lagging] = servers;
+    lagging.kill().await;
+    write_keys(whole, name, 5).await;
+    tokio::join!(whole.kill(), damaged.kill());
+    flip(&newest_segment(&damaged.data_dir()), &format!("paid/{name}1"));
+}
+
+/// Only the program of the tests has failpoints.
+fn is_other_program() -> bool {
+    setting("PORTOLAN_TEST_BINARY").is_some()
+}
+
+#[tokio::test]
+async fn a_crash_at_any_step_of_a_repair_forgets_no_loss() {
+    if is_other_program() {
+        return;
+    }
+    let [mut whole, mut damaged, mut lagging] = three(&[]).await;
+    let points = raft::failpoint::POINTS.iter().filter(|point| point.name.starts_with("repair."));
+    for (point, keys) in points.zip((5..).step_by(5)) {
+        damage_one_of_two_copies([&mut whole, &mut damaged, &mut lagging], point.name).await;
+        damaged = damaged.with_variable("FAILPOINTS", format!("{}=abort", point.name));
+        damaged.start();
+        assert_eq!(damaged.wait_for_exit().await.code(), None, "{point:?}");
+
+        damaged = damaged.with_variable("FAILPOINTS", format!("{}=off", point.name));
+        damaged.start();
+        lagging.start();
+        wait_for(&lagging, &["status"], "accept-loss").await;
+        whole.start();
+        assert_eq!(
+            [count_keys(&damaged).await, count_keys(&lagging).await],
+            [keys; 2],
+            "{point:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_downgrade_forgets_no_loss() {
+    let Some(release) = released("f7467d0") else { return };
+    let [mut whole, mut damaged, mut lagging] = three(&[]).await;
+    damage_one_of_two_copies([&mut whole, &mut damaged, &mut lagging], "a").await;
+    damaged.start();
+    lagging.start();
+    wait_for(&lagging, &["status"], "accept-loss").await;
+
+    damaged.kill().await;
+    damaged = damaged.with_program(release);
+    damaged.start();
+    wait_for(&damaged, &["members"], "alive").await;
+    // The read waits several seconds for a leader.
+    assert_eq!(lagging.http().get("/v1/kv/paid/a4?consistent").await.status, 500);
+    whole.start();
+    assert_eq!(count_keys(&damaged).await, 5);
+}
+
+#[tokio::test]
+async fn the_receiver_refuses_a_bad_snapshot_and_gets_another() {
+    const POINT: &str = "snapshot.receive.before_finish";
+    if is_other_program() {
+        return;
+    }
+    let often =
+        r#"raft_snapshot_threshold = 40 raft_snapshot_interval = "1s" raft_trailing_logs = 1"#;
+    let [leader, other, mut late] = three(&[often]).await;
+    late.kill().await;
+    write_keys(&leader, "a", 40).await;
+    for server in [&leader, &other] {
+        until("there is a snapshot", LIMIT, || async { server.logged("snapshot taken").pop() })
+            .await;
+    }
+
+    late = late.with_failpoints().with_variable("FAILPOINTS", format!("{POINT}=pause"));
+    late.start();
+    let arrived = || async {
+        let file = find(&late.data_dir().join("raft/snapshots"), "OPTIONS")?;
+        fs::read_to_string(&file).ok()?.contains("RocksDB").then_some(file)
+    };
+    // The word is in a comment, so only the checksum of the file can show this.
+    flip(&until("the snapshot arrives", LIMIT, arrived).await.0, "RocksDB");
+    let socket = late.data_dir().with_file_name("failpoints");
+    assert_eq!(send_command(&socket, &format!("{POINT}=off")), "ok");
+
+    assert_eq!(count_keys(&late).await, 40);
+    assert_eq!(late.logged("refused a snapshot of the leader").len(), 1);
+}
