@@ -3,20 +3,11 @@
 #![expect(clippy::missing_errors_doc, reason = "each parser fails as its counterpart in Go does")]
 
 use std::fmt::Write as _;
+use std::time::Duration;
+
+use units::duration::{self, InvalidDuration, Notation};
 
 const NANOS_A_MILLI: i64 = 1_000_000;
-
-/// The units of a Go duration, in nanoseconds.
-const UNITS: [(&str, i64); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("\u{b5}s", 1_000),
-    ("\u{3bc}s", 1_000),
-    ("ms", NANOS_A_MILLI),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-];
 
 /// Why a value can't be decoded, in the words of Go's library. Clients of Consul see this text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -95,60 +86,16 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 
 /// Parses a duration such as `1m30s` into nanoseconds. The duration may be negative.
 pub fn parse_duration_nanos(text: &str) -> Result<i64, GoError> {
-    let invalid = || GoError::Invalid(format!("time: invalid duration {}", quoted(text)));
-    let (negative, mut rest) = match text.as_bytes().first() {
-        Some(b'-') => (true, text.get(1..).unwrap_or_default()),
-        Some(b'+') => (false, text.get(1..).unwrap_or_default()),
-        _ => (false, text),
-    };
-    if rest == "0" {
-        return Ok(0);
-    }
-    if rest.is_empty() {
-        return Err(invalid());
-    }
-    let mut total: i64 = 0;
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| c != '.' && !c.is_ascii_digit()).unwrap_or(rest.len());
-        let (number, after) = rest.split_at(end);
-        if number.bytes().all(|byte| byte == b'.') || number.matches('.').count() > 1 {
-            return Err(invalid());
-        }
-        let end = after.find(|c: char| c == '.' || c.is_ascii_digit()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(end);
-        if unit.is_empty() {
-            return Err(GoError::Invalid(format!(
-                "time: missing unit in duration {}",
-                quoted(text)
-            )));
-        }
-        let scale = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale);
-        let scale = scale.ok_or_else(|| {
-            GoError::Invalid(format!(
-                "time: unknown unit {} in duration {}",
-                quoted(unit),
-                quoted(text)
-            ))
-        })?;
-        let part = scaled(number, scale).ok_or_else(invalid)?;
-        total = total.checked_add(part).ok_or_else(invalid)?;
-        rest = after;
-    }
-    Ok(if negative { -total } else { total })
-}
-
-/// Multiplies a decimal number by `scale` and drops the rest of the fraction. Returns `None` if the
-/// result is too large.
-fn scaled(number: &str, scale: i64) -> Option<i64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let whole: i64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let mut total = whole.checked_mul(scale)?;
-    let mut digit_value = scale;
-    for digit in fraction.bytes() {
-        digit_value /= 10;
-        total = total.checked_add(digit_value.checked_mul(i64::from(digit - b'0'))?)?;
-    }
-    Some(total)
+    duration::parse(text, Notation::Go).map_err(|error| {
+        let what = match error {
+            InvalidDuration::NoUnit => "missing unit in".to_owned(),
+            InvalidDuration::UnknownUnit(unit) => format!("unknown unit {} in", quoted(&unit)),
+            InvalidDuration::Empty | InvalidDuration::NoNumber | InvalidDuration::TooLong => {
+                "invalid".to_owned()
+            }
+        };
+        GoError::Invalid(format!("time: {what} duration {}", quoted(text)))
+    })
 }
 
 /// Converts nanoseconds to milliseconds, rounded up, so that a short duration does not become 0. A
@@ -159,28 +106,7 @@ pub fn millis(nanos: i64) -> u64 {
 
 /// Prints a duration, such as `1m0s`, `1.5s` or `10ms`.
 pub fn format_duration(millis: u64) -> String {
-    if millis == 0 {
-        return "0s".to_owned();
-    }
-    if millis < 1000 {
-        return format!("{millis}ms");
-    }
-    let (hours, minutes) = (millis / 3_600_000, millis / 60_000 % 60);
-    let (seconds, rest) = (millis / 1000 % 60, millis % 1000);
-    let mut text = String::new();
-    if hours > 0 {
-        text = format!("{hours}h");
-    }
-    if hours > 0 || minutes > 0 {
-        write!(text, "{minutes}m").expect("writing to a string never fails");
-    }
-    write!(text, "{seconds}").expect("writing to a string never fails");
-    if rest > 0 {
-        let fraction = format!(".{rest:03}");
-        text.push_str(fraction.trim_end_matches('0'));
-    }
-    text.push('s');
-    text
+    duration::format(Duration::from_millis(millis))
 }
 
 /// The text in double quotes, as Go's `%q` prints it.

@@ -7,6 +7,7 @@ use std::fmt::{self, Write as _};
 use base64::Engine as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
+pub(crate) use units::size::on_page as bytes;
 
 /// The length after which a text in a list is cut, in bytes of HTML.
 const BYTES_MAX: usize = 400;
@@ -123,13 +124,6 @@ pub(crate) fn count(number: usize, what: &str) -> String {
 
 pub(crate) fn list<T: AsRef<str>>(all: impl IntoIterator<Item = T>) -> String {
     all.into_iter().map(|item| item.as_ref().to_owned()).collect::<Vec<_>>().join(", ")
-}
-
-pub(crate) fn bytes(number: u64) -> String {
-    let step = (number.max(1).ilog2() / 10).min(4);
-    let scaled = number as f64 / (1_u64 << (10 * step)) as f64;
-    let decimals = usize::from(step > 0 && scaled < 100.0);
-    format!("{scaled:.decimals$} {}", ["B", "KiB", "MiB", "GiB", "TiB"][step as usize])
 }
 
 /// Thousandths of a processor, as `docker stats` counts: one processor is 100 %.

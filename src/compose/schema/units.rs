@@ -42,28 +42,9 @@ impl Duration {
 
 impl fmt::Display for Duration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const MINUTE: u64 = 60_000_000_000;
-        let nanos = self.0.unsigned_abs();
-        if self.0 < 0 {
-            f.write_str("-")?;
-        }
-        let minutes = nanos / MINUTE;
-        if minutes >= 60 {
-            write!(f, "{}h", minutes / 60)?;
-        }
-        if minutes > 0 {
-            write!(f, "{}m", minutes % 60)?;
-        }
-        let (digits, unit) = match nanos {
-            1..1_000 => (0, "ns"),
-            1_000..1_000_000 => (3, "\u{b5}s"),
-            1_000_000..1_000_000_000 => (6, "ms"),
-            _ => (9, "s"),
-        };
-        let (rest, scale) = (nanos % MINUTE, 10_u64.pow(digits));
-        let fraction = format!(".{:01$}", rest % scale, digits as usize);
-        let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-        write!(f, "{}{fraction}{unit}", rest / scale)
+        let sign = if self.0 < 0 { "-" } else { "" };
+        let length = std::time::Duration::from_nanos(self.0.unsigned_abs());
+        write!(f, "{sign}{}", units::duration::format(length))
     }
 }
 

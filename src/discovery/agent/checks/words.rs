@@ -1,7 +1,6 @@
 //! The texts in the outputs of checks. Errors and durations have the same form as in Consul, which
 //! uses Go's standard library.
 
-use std::fmt::Write as _;
 use std::io;
 use std::time::Duration;
 
@@ -33,7 +32,10 @@ pub(super) fn of_program(code: Option<i64>, output: String) -> CheckResult {
 /// The result of a check whose program was still running after `time_limit`.
 pub(super) fn program_timed_out(time_limit: Duration, output: &str) -> CheckResult {
     let parted = if output.is_empty() { "" } else { "\n\n" };
-    critical(format!("Timed out ({}) running check{parted}{output}", duration_text(time_limit)))
+    critical(format!(
+        "Timed out ({}) running check{parted}{output}",
+        units::duration::format(time_limit)
+    ))
 }
 
 /// The text that says why a connection has failed.
@@ -68,44 +70,9 @@ pub(in super::super) fn plain(error: &io::Error) -> String {
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
 }
 
-/// A duration as Go writes it: `30s`, `1m30s`, `1.5s`, `500ms`.
-pub(super) fn duration_text(span: Duration) -> String {
-    if span < Duration::from_secs(1) {
-        return format!("{}ms", span.as_millis());
-    }
-    let (hours, minutes) = (span.as_secs() / 3600, span.as_secs() / 60 % 60);
-    let mut text = String::new();
-    if hours > 0 {
-        text = format!("{hours}h");
-    }
-    if hours > 0 || minutes > 0 {
-        write!(text, "{minutes}m").expect("writing to a string does not fail");
-    }
-    let rest = format!("{}.{:03}", span.as_secs() % 60, span.subsec_millis());
-    text.push_str(rest.trim_end_matches('0').trim_end_matches('.'));
-    text.push('s');
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_written_as_in_go() {
-        for (millis, text) in [
-            (1, "1ms"),
-            (999, "999ms"),
-            (1500, "1.5s"),
-            (10_000, "10s"),
-            (30_000, "30s"),
-            (90_000, "1m30s"),
-            (60_000, "1m0s"),
-            (3_600_000, "1h0m0s"),
-        ] {
-            assert_eq!(duration_text(Duration::from_millis(millis)), text);
-        }
-    }
 
     #[test]
     fn an_unknown_host_is_named() {

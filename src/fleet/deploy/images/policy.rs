@@ -65,14 +65,8 @@ pub(super) fn parse_policy(policy: &str, refresh_after: &str) -> Option<PullPoli
 
 /// Parses a duration such as `1w2d12h`.
 fn parse_seconds(text: &str) -> Option<u64> {
-    let mut parts = text.split_inclusive(|sign: char| sign.is_ascii_alphabetic());
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY), ('w', 7 * DAY)];
-    let seconds = parts.try_fold(0_u64, |sum, part| {
-        let (number, unit) =
-            units.iter().find_map(|&(s, unit)| Some((part.strip_suffix(s)?, unit)))?;
-        sum.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)
-    });
-    seconds.filter(|_| !text.is_empty())
+    let length = units::duration::parse(text, units::duration::Notation::Compose).ok()?;
+    Some(std::time::Duration::from_nanos(length.try_into().ok()?).as_secs())
 }
 
 /// Whether the image's name on an Engine was moved to other bytes since `stored` was resolved.

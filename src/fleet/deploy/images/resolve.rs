@@ -286,7 +286,8 @@ impl Resolver<'_> {
             let credentials = if may_pull { context.credentials(job).await } else { None };
             if !may_pull || pull_pinned(&docker, &image, credentials.as_ref()).await.is_err() {
                 let bytes = copy(local, &docker, &image).await?;
-                context.say(job, &format!("copied to {host} ({})", size(bytes)));
+                context
+                    .say(job, &format!("copied to {host} ({})", units::size::in_sentence(bytes)));
             }
             let found = locate(&docker, &image).await?.ok_or(ImageError::Altered)?;
             tag(&docker, found.id.as_deref().unwrap_or_default(), &job.reference).await?;
@@ -336,17 +337,12 @@ impl Resolver<'_> {
         let copies = hosts.into_iter().map(|host| async move {
             match deliver(self.context.engines, image, host, &[]).await {
                 Ok(0) => {}
-                Ok(n) => self.context.say(self.job, &format!("copied to {host} ({})", size(n))),
+                Ok(n) => self
+                    .context
+                    .say(self.job, &format!("copied to {host} ({})", units::size::in_sentence(n))),
                 Err(error) => self.context.warn(&format!("{host} got no spare copy: {error}")),
             }
         });
         futures::future::join_all(copies).await;
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        ..10_000_000 => format!("{} kB", bytes.div_ceil(1000)),
-        _ => format!("{} MB", bytes / 1_000_000),
     }
 }

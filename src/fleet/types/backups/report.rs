@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+pub use units::size::in_sentence as size;
+
 use super::commands::ServiceBackup;
 use super::jobs::{Job, Task, jobs};
 use super::records::deployed;
@@ -190,14 +192,5 @@ pub fn age(now: u64, then: u64) -> String {
         seconds @ 120..7200 => format!("{} min", seconds / 60),
         seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
         seconds => format!("{} days", seconds / 86_400),
-    }
-}
-
-/// A number of bytes, as in "48 MB".
-pub fn size(bytes: u64) -> String {
-    match bytes {
-        ..10_000_000 => format!("{} kB", bytes.div_ceil(1000)),
-        10_000_000..10_000_000_000 => format!("{} MB", bytes / 1_000_000),
-        _ => format!("{} GB", bytes / 1_000_000_000),
     }
 }
