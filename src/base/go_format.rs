@@ -15,9 +15,24 @@ pub enum GoError {
     /// An object has a field of this name, which its type lacks.
     #[error("json: unknown field {}", quoted(.0))]
     UnknownField(String),
+    /// A field has a value of another type.
+    #[error("json: cannot unmarshal {found} into Go struct field {owner}.{field} of type {wanted}")]
+    #[expect(missing_docs, reason = "the sentence explains the fields")]
+    Mismatch { found: String, owner: &'static str, field: String, wanted: String },
     /// Any other mistake.
     #[error("{0}")]
     Invalid(String),
+}
+
+impl GoError {
+    /// Names the struct of a field. Most of Consul's requests are decoded into structs without a name.
+    #[must_use]
+    pub fn in_struct(mut self, name: &'static str) -> Self {
+        if let Self::Mismatch { owner, .. } = &mut self {
+            *owner = name;
+        }
+        self
+    }
 }
 
 impl From<GoError> for String {

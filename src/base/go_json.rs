@@ -210,9 +210,7 @@ pub fn mismatch(value: &Value, name: &str, wanted: &str) -> GoError {
         }
         other => kind(other).to_owned(),
     };
-    GoError::Invalid(format!(
-        "json: cannot unmarshal {found} into Go struct field .{name} of type {wanted}"
-    ))
+    GoError::Mismatch { found, owner: "", field: name.to_owned(), wanted: wanted.to_owned() }
 }
 
 /// Whether two names are equal, ignoring case and underscores.
@@ -243,17 +241,12 @@ mod tests {
         let value = json!({"Name": 5, "Port": "80", "T": "x", "Empty": "", "Zero": -0.0, "N": 1.5});
         let mut fields = Fields::of(&value, "T").unwrap();
         assert_eq!(
-            fields.string("Name"),
-            Err(GoError::Invalid(
-                "json: cannot unmarshal number into Go struct field .Name of type string"
-                    .to_owned()
-            ))
+            fields.string("Name").unwrap_err().to_string(),
+            "json: cannot unmarshal number into Go struct field .Name of type string"
         );
         assert_eq!(
-            fields.integer("Port"),
-            Err(GoError::Invalid(
-                "json: cannot unmarshal string into Go struct field .Port of type int".to_owned()
-            ))
+            fields.integer("Port").unwrap_err().to_string(),
+            "json: cannot unmarshal string into Go struct field .Port of type int"
         );
         assert_eq!(
             fields.duration_nanos("T"),

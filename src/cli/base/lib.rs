@@ -22,6 +22,7 @@ pub mod fake_agent;
 pub mod flags;
 pub mod hints;
 pub mod input;
+pub mod join_line;
 pub mod moment;
 pub mod path;
 pub mod payload;

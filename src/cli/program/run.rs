@@ -9,7 +9,7 @@ use cli_fleet::cni;
 use config::{Config, cni_environment, flag_help};
 
 use super::table::COMMANDS;
-use super::{agent, cluster, etcd, zookeeper};
+use super::{agent, etcd, zookeeper};
 
 /// Runs the command line `args`, whose first word is the program's own name.
 ///
@@ -45,7 +45,7 @@ fn run_boxed(args: &[String], run_agent: Box<dyn FnOnce(Config) -> ExitCode + '_
     {
         return ExitCode::from(exit_code(cni::run(&environment, &mut console), &mut console));
     }
-    cluster::hide_token(words);
+    cli_base::join_line::hide_token(words);
     let code = match words.split_first() {
         Some((word, rest)) if word == "agent" => {
             if rest.iter().any(|word| matches!(word.as_str(), "-h" | "-help" | "--help")) {

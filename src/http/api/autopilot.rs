@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use base::go_format::{self, format_duration, millis};
+use base::go_format::{self, GoError, format_duration, millis};
 use base::model::{Answer, Autopilot, Command, Index, MemberStatus, Query, Reply, ServerHealth};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -70,10 +70,7 @@ async fn stored_settings(call: &Call, plan: &ReadPlan) -> Result<Autopilot, Fail
 pub(super) async fn configure(mut call: Call) -> Outcome {
     let bad = |text: String| Failure::bad(format!("Bad request: {text}"));
     let body = call.body(BODY_BYTES_MAX, "limits").await?;
-    let decode = |text: String| {
-        let text = text.replace("struct field .", "struct field AutopilotConfiguration.");
-        bad(format!("Error parsing autopilot config: {text}"))
-    };
+    let decode = |text: String| bad(format!("Error parsing autopilot config: {text}"));
     let settings = json::parse(&body).and_then(|value| settings(&value)).map_err(decode)?;
     let index = match call.params.get("cas") {
         None => None,
@@ -89,6 +86,10 @@ pub(super) async fn configure(mut call: Call) -> Outcome {
 
 /// Decodes the settings of autopilot. Missing fields get their defaults.
 pub(super) fn settings(value: &Value) -> Result<Autopilot, String> {
+    decode_settings(value).map_err(|error| error.in_struct("AutopilotConfiguration").to_string())
+}
+
+fn decode_settings(value: &Value) -> Result<Autopilot, GoError> {
     let mut fields = Fields::of(value, "api.AutopilotConfiguration")?;
     let has = |fields: &mut Fields<'_>, name: &str| fields.take(name).is_some();
     let defaults = Autopilot::default();
@@ -119,17 +120,8 @@ pub(super) fn settings(value: &Value) -> Result<Autopilot, String> {
 }
 
 /// Decodes an unsigned number. `go_type` is the type of the field in Go's error text.
-fn count(value: &Value, name: &str, go_type: &str) -> Result<u64, String> {
-    let field = format!("AutopilotConfiguration.{name}");
-    match value {
-        Value::Number(number) => number.as_u64().ok_or_else(|| {
-            format!(
-                "json: cannot unmarshal number {number} into Go struct field {field} of type \
-                 {go_type}"
-            )
-        }),
-        other => Err(json::mismatch(other, &field, go_type).into()),
-    }
+fn count(value: &Value, name: &str, go_type: &str) -> Result<u64, GoError> {
+    value.as_u64().ok_or_else(|| json::mismatch(value, name, go_type))
 }
 
 /// Serf's name for the status of a server in the cluster membership.
@@ -261,6 +253,10 @@ mod tests {
         for (value, want) in [
             (json!({"bogus": 1}), "json: unknown field \"bogus\""),
             (json!({"LastContactThreshold": "zz"}), "time: invalid duration \"zz\""),
+            (
+                json!({"MinQuorum": "3"}),
+                "json: cannot unmarshal string into Go struct field AutopilotConfiguration.MinQuorum of type uint",
+            ),
             (
                 json!({"MaxTrailingLogs": -1}),
                 "json: cannot unmarshal number -1 into Go struct field \

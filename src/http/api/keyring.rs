@@ -5,6 +5,7 @@
 //! Source: Consul HTTP API, "Keyring".
 
 use base::go_format::{self, quoted};
+use base::seal::KeyringError;
 use gossip::{DatacenterKeys, KeyringOperation, PoolKeys};
 use serde_json::{Value, json};
 
@@ -126,11 +127,13 @@ fn error_lines(pool: &Pool) -> Vec<String> {
 }
 
 /// Makes the first letter of an error a capital, as in Consul, except for errors about the form of
-/// a key.
+/// a key. Members of all versions send only the text.
 fn capitalized(why: &str) -> String {
     let mut letters = why.chars();
     match letters.next() {
-        Some(first) if !why.starts_with("key ") => first.to_uppercase().chain(letters).collect(),
+        Some(first) if why != KeyringError::Size.to_string() => {
+            first.to_uppercase().chain(letters).collect()
+        }
         _ => why.to_owned(),
     }
 }

@@ -19,7 +19,7 @@ use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::params::ReadPlan;
 use super::response::{estimate, plain_text};
-use super::session::parse_id as session_id;
+use super::session::read_id;
 use super::wire::{ExecutionJson, ExplainedJson, PreparedJson, ReadInfoJson};
 use super::{json as body, near, prepared_definition};
 
@@ -300,8 +300,7 @@ fn limit(text: &str) -> Result<usize, Failure> {
 
 /// Parses the id of a query. The error is Consul's text.
 fn parse_id(text: &str) -> Result<PreparedId, String> {
-    let id =
-        session_id(text).map_err(|why| why.replace("session lookup", "prepared query lookup"))?;
+    let id = read_id(text).map_err(|why| format!("failed prepared query lookup: {why}"))?;
     Ok(PreparedId(id.0))
 }
 

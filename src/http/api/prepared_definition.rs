@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::error::Failure;
 use super::json::Fields;
-use super::session::parse_id as session_id;
+use super::session::read_id;
 use super::wire::NAME_PREFIX_MATCH;
 
 /// Consul shows this text in place of a token that the client may not see. This text itself is not
@@ -158,8 +158,8 @@ fn validated(definition: Decoded) -> Result<PreparedQuery, Failure> {
         other => return Err(compiling(format!("Bad Template.Type '{other}'"))),
     };
     if !session.is_empty() {
-        let lookup = |why: String| why.replace("failed session lookup", "invalid session");
-        let id = session_id(&session).map_err(|why| Failure::internal(lookup(why)))?;
+        let id = read_id(&session)
+            .map_err(|why| Failure::internal(format!("invalid session: {why}")))?;
         query.session = Some(id);
     }
     if query.is_template() {

@@ -209,19 +209,31 @@ async fn sessions(call: Call, query: Query) -> Outcome {
     Ok(call.read_json(&read, shown))
 }
 
+/// Why a text is no id, in the words of Consul's database. Each caller says what it was looking for.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidId {
+    #[error("index error: UUID must be 36 characters")]
+    Length,
+    #[error("index error: Invalid UUID: {}", invalid_byte(*.0))]
+    Digit(char),
+}
+
 /// Parses the id of a session. The error is Consul's text.
 pub(super) fn parse_id(text: &str) -> Result<SessionId, String> {
-    let lookup = |why: String| format!("failed session lookup: index error: {why}");
+    read_id(text).map_err(|why| format!("failed session lookup: {why}"))
+}
+
+pub(super) fn read_id(text: &str) -> Result<SessionId, InvalidId> {
     if text.len() != 36 {
-        return Err(lookup("UUID must be 36 characters".to_owned()));
+        return Err(InvalidId::Length);
     }
     if let Ok(id) = Uuid::try_parse(text).map(SessionId) {
         // To this API, the lease of a host is a session that does not exist.
         return Ok(if id.is_lease() { SessionId(Uuid::max()) } else { id });
     }
     match text.chars().find(|c| *c != '-' && !c.is_ascii_hexdigit()) {
-        Some(c) => Err(lookup(format!("Invalid UUID: {}", invalid_byte(c)))),
-        None => Err(lookup("UUID must be 36 characters".to_owned())),
+        Some(c) => Err(InvalidId::Digit(c)),
+        None => Err(InvalidId::Length),
     }
 }
 

@@ -3,6 +3,7 @@
 //! The HTTP client would log in a second time, and again after each restart of that server's agent.
 
 use anyhow::{Context as _, Result, bail};
+use cli_base::join_line::ClusterToken;
 use cli_base::remote::{Destination, addresses_in_use};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -93,7 +94,7 @@ pub(super) async fn ask<T: DeserializeOwned>(server: &mut Host, command: &[&str]
 pub(super) async fn join_line(server: &mut Host) -> Result<String> {
     let read = async {
         let text = server.shell.run(&["portolan", "cluster", "token"]).await?.success()?;
-        let line = text.lines().find_map(|line| line.trim().strip_prefix("portolan cluster join "));
+        let line = ClusterToken::word_in(&text);
         line.map(str::to_owned).context("\"portolan cluster token\" has printed none")
     };
     read.await.with_context(|| failure(server.name(), "read the join line"))

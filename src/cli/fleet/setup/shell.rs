@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use cli_base::join_line::{ClusterToken, INTRODUCTION};
 use cli_base::remote::Destination;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -175,9 +176,7 @@ pub(super) fn quoted(word: &str) -> String {
 /// The lines of an output that may be shown. The join line is a secret, and nobody needs to copy it.
 pub(super) fn public_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| {
-        !line.trim().is_empty()
-            && !line.trim_start().starts_with("portolan cluster join ")
-            && !line.starts_with("Run this on each other host")
+        !line.trim().is_empty() && ClusterToken::word_in(line).is_none() && *line != INTRODUCTION
     })
 }
 
@@ -206,7 +205,7 @@ mod tests {
 
         let mut shell = Shell::open(None).await.unwrap();
         assert!(shell.upload("no/folder", &content).await.is_err());
-        let script = "echo why >&2; echo '  portolan cluster join secret'; exit 3";
+        let script = "echo why >&2; echo 'Join with 10.0.0.1,dc1,AAAAAAAAAAAAAAAAAAAAAA=='; exit 3";
         let error = shell.run(&["sh", "-c", script]).await.unwrap().success().unwrap_err();
         assert_eq!(error.to_string(), "exit code 3\n  why");
     }

@@ -6,6 +6,7 @@ use base::limits::FIRST_SERVERS;
 use cli_base::api::Api;
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::hints::Cause;
+use cli_base::join_line::{ClusterToken, Invitation};
 use cli_base::target::Target;
 use cli_fleet::setup::{Provisioning, RemoteCreate, Upgrade};
 
@@ -16,7 +17,6 @@ use super::place::{KeyRefused, Membership, Place, Role, print_join, start_servic
 use super::rebuild::{ClusterBackup, WantedHistory};
 use super::servers::{release, take_lock, wait_until_server};
 use super::survey::{Survey, survey};
-use super::token::{ClusterToken, Invitation};
 use super::traffic;
 use crate::validate::random_key;
 

@@ -6,13 +6,13 @@ use access::stored_role;
 use anyhow::{Context as _, Result};
 use cli_base::api::Api;
 use cli_base::console::Console;
+use cli_base::join_line::{ClusterToken, Invitation};
 use client::{Role, Secret};
 use config::Config;
 use node::primary_gossip_key;
 use serde::Deserialize;
 
 use super::place::{Place, print_join};
-use super::token::{ClusterToken, Invitation};
 
 /// Prints the command with which other hosts join this cluster.
 ///

@@ -14,6 +14,7 @@ use base::reach::Reach;
 use base::time::wall_seconds;
 use cli_base::api::Api;
 use cli_base::console::{Console, DONE};
+use cli_base::join_line::{ClusterToken, INTRODUCTION};
 use cli_base::target::Target;
 use client::Secret;
 use config::{CLUSTER_FILE_HEADER, Config, found_address_line};
@@ -23,7 +24,6 @@ use tokio::time::{Instant, sleep};
 
 use super::addresses;
 use super::servers::{ANSWER_MAX, PAUSE};
-use super::token::ClusterToken;
 
 /// The files with the secrets that a host needs only until it has joined.
 const JOIN_FILE: &str = "join.secret";
@@ -277,8 +277,7 @@ impl Membership {
 }
 
 pub(super) fn print_join(console: &mut Console<'_>, token: &ClusterToken) -> Result<u8> {
-    console
-        .print("Run this on each other host. Keep it secret, because it lets any host join:\n")?;
+    console.print(format_args!("{INTRODUCTION}\n"))?;
     console.print(format_args!("  portolan cluster join {token}\n"))?;
     Ok(DONE)
 }

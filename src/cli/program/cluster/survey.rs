@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use base::model::Member;
 use base::reach::{Reach, is_private};
 use base::seal::Keyring;
+use cli_base::join_line::ClusterToken;
 use config::{SiteOptions, address_towards, has_address};
 use futures::future::join_all;
 use gossip::{Introduction, Newcomer};
@@ -16,7 +17,6 @@ use tokio::net::TcpListener;
 
 use super::addresses::{Facts, PORTS, behind_nat, shown};
 use super::place::Place;
-use super::token::ClusterToken;
 
 /// How this host joins.
 pub(super) struct Survey {

@@ -22,32 +22,36 @@ const WIREGUARD: &str = ",wireguard";
 /// What comes before the further addresses of the member, which have a `+` between them.
 const ALSO: &str = ",also=";
 
+/// What comes before a join line wherever one is printed.
+pub const INTRODUCTION: &str =
+    "Run this on each other host. Keep it secret, because it lets any host join:";
+
 /// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY[,AUTHORITY.SECRET][,also=ADDRESSES][,wireguard]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ClusterToken {
+pub struct ClusterToken {
     /// The address of a member.
-    pub(super) address: IpAddr,
+    pub address: IpAddr,
     /// Its IPv6 address and its private one, for hosts that can't use the first.
-    pub(super) other_addresses: Vec<IpAddr>,
-    pub(super) datacenter: String,
+    pub other_addresses: Vec<IpAddr>,
+    pub datacenter: String,
     /// The gossip key in base64.
-    pub(super) key: String,
-    pub(super) invitation: Option<Invitation>,
+    pub key: String,
+    pub invitation: Option<Invitation>,
     /// Whether the cluster encrypts the traffic of its containers.
-    pub(super) needs_wireguard: bool,
+    pub needs_wireguard: bool,
 }
 
 /// What lets a host into a secure cluster without approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Invitation {
+pub struct Invitation {
     /// The fingerprint of the authority.
-    pub(super) authority: String,
-    pub(super) secret: Secret,
+    pub authority: String,
+    pub secret: Secret,
 }
 
 /// Starts the program anew with the token on standard input if it is among the `words` of `cluster join`,
 /// because every user can read the arguments of a process. Otherwise, and after a failure, this returns.
-pub(crate) fn hide_token(words: &[String]) {
+pub fn hide_token(words: &[String]) {
     let is_token = |word: &String| !word.starts_with('-') && word.parse::<ClusterToken>().is_ok();
     let is_join = words.iter().take(2).eq(["cluster", "join"]);
     let Some(token) = words.iter().find(|word| is_join && is_token(word)) else { return };
@@ -65,12 +69,22 @@ pub(crate) fn hide_token(words: &[String]) {
 
 impl ClusterToken {
     /// All addresses of the member, the best first.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         [self.address].into_iter().chain(self.other_addresses.iter().copied())
     }
 
+    /// Finds the join line in the output of another host, whatever its version says around it and adds to its end.
+    pub fn word_in(text: &str) -> Option<&str> {
+        let mut words =
+            text.split(|sign: char| sign.is_whitespace() || sign == '"' || sign == '\'');
+        words.find(|word| {
+            let oldest_parts: Vec<_> = word.split(',').take(3).collect();
+            oldest_parts.join(",").parse::<Self>().is_ok()
+        })
+    }
+
     /// Reads the token from standard input. At a terminal, the input ends with its first line.
-    pub(super) fn from_input() -> io::Result<Result<Self, &'static str>> {
+    pub fn from_input() -> io::Result<Result<Self, &'static str>> {
         let input = io::stdin().lock();
         let lines = if input.is_terminal() { 1 } else { usize::MAX };
         Self::find(input.take(INPUT_BYTES_MAX), lines)
@@ -192,6 +206,16 @@ mod tests {
         }
         assert_eq!(find("\n"), Err("standard input has no join line"));
         assert!(find("10.0.0.1,dc1,WbL6\n\n").unwrap_err().contains("not complete"));
+    }
+
+    #[test]
+    fn a_line_is_known_by_its_form() {
+        let line = format!("10.0.0.1,dc1,{KEY},a-later-part,and-another");
+        assert_eq!(
+            ClusterToken::word_in(&format!("Use \"sudo join {line}\" there.")),
+            Some(&*line)
+        );
+        assert_eq!(ClusterToken::word_in("portolan cluster join LINE, or 10.0.0.1,dc1,x"), None);
     }
 
     #[test]
