@@ -96,3 +96,35 @@ async fn a_server_that_has_just_died_does_not_count_for_a_demotion() {
     second.run(&["node", "demote", "h1"]).await;
     second.wait_for_hosts(&["h1 agent -", "h2 server voter", "h3 server voter"]).await;
 }
+
+#[tokio::test]
+async fn a_founder_with_an_empty_folder_starts_no_second_cluster() {
+    if is_consul() {
+        return;
+    }
+    let mut first = Member::create("h1").await;
+    let line = first.line().await;
+    let (second, _third) =
+        tokio::join!(Member::join("h2", &line, &[SERVER]), Member::join("h3", &line, &[SERVER]));
+    let servers = ["h1 server voter", "h2 server voter", "h3 server voter"];
+    second.wait_for_hosts(&servers).await;
+    second.run(&["kv", "put", "a", "kept"]).await;
+
+    first.agent.kill().await;
+    std::fs::remove_dir_all(first.agent.data_dir()).unwrap();
+    first.agent.start();
+    assert_eq!(first.wait_for(&["status"], "portolan node approve h1").await, 2);
+    assert_eq!(first.agent.logged("formed a new cluster").len(), 1);
+
+    // The advice leads back to three servers.
+    second.wait_for(&["node", "approve", "h1"], "lost its data folder").await;
+    let (_, advice) = second.admin(&["node", "approve", "h1"]).await;
+    first.agent.kill().await;
+    for id in advice.split([' ', ',', '.']).filter(|word| word.parse::<uuid::Uuid>().is_ok()) {
+        second.run(&["node", "rm", id]).await;
+    }
+    let again = Member::join("h1", &second.line().await, &[]).await;
+    second.run(&["node", "promote", "h1"]).await;
+    second.wait_for_hosts(&servers).await;
+    again.wait_for(&["kv", "get", "-stale", "a"], "kept").await;
+}

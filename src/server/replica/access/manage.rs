@@ -282,7 +282,10 @@ impl Replica {
         if nodes.len() > 1 {
             let ids: Vec<_> = nodes.iter().map(|node| node.id.as_str()).collect();
             let ids = ids.join(", ");
-            return Err(ManageError::Refused(format!("{host} is ambiguous; name one of {ids}")));
+            return Err(ManageError::Refused(format!(
+                "{host} is ambiguous; name one of {ids}. If this host has lost its data folder, remove all of them \
+                 with \"portolan node rm\", and let it join again"
+            )));
         }
         nodes.pop().ok_or_else(|| ManageError::NoSuchHost(host.to_owned()))
     }
