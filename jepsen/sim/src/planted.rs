@@ -85,15 +85,15 @@ async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
 }
 
 fn is_in_scheduler(bug: &Bug) -> bool {
-    bug.files.starts_with("src/fleet/")
+    bug.files.starts_with("src/scheduler/")
 }
 
 fn is_in_etcd(bug: &Bug) -> bool {
-    bug.files.starts_with("src/etcd/")
+    bug.files.starts_with("src/protocols/etcd/")
 }
 
 fn is_in_zookeeper(bug: &Bug) -> bool {
-    bug.files.starts_with("src/zookeeper/")
+    bug.files.starts_with("src/protocols/zookeeper/")
 }
 
 /// Runs those of the seeds that test the part with the bug.

@@ -1,4 +1,4 @@
-//! Which records of the scheduler a host may reach (pure). Source: `src/fleet/types/records`.
+//! Which records of the scheduler a host may reach (pure). Source: `src/scheduler/types/records`.
 //!
 //! A host reads its own orders and writes its own reports. The description of a container has secrets,
 //! and its key has a part that nobody can guess. A host may read such a key, but not list any, so it
