@@ -157,6 +157,9 @@ fn hashes_and_variables_are_those_of_docker_compose() {
 fn real_projects_give_the_same_json_as_with_docker_compose() {
     let test = "compose_files::real_projects";
     let Some(compare) = shared_input("compose/compare") else { return };
+    if !crate::harness::has_programs(&["python3"]) {
+        return;
+    }
     let reference = peers().join("compose/bin/docker-compose");
     if !reference.exists() {
         return skip(test, "there is no Docker Compose; tests/peers/get fetches it");

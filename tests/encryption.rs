@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `PORTOLAN_ROTATION_SECONDS` | how long the key is rotated every 10 s; by default it is rotated three times |
 //!
-//! `make encryption` rotates keys for five minutes, against the release program.
+//! `make long NAME=encryption` rotates keys for five minutes, against the release program.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Aborts the process at each failpoint under a write load, and checks that no acknowledged write
 //! is lost.
 //!
-//! The program of the tests has the feature `failpoints`. `make failpoints` goes through all points.
+//! The program of the tests has the feature `failpoints`. `make long NAME=failpoints` goes through all points.
 //!
 //! | variable | meaning |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Saves and restores a large store, and measures the memory that this takes. `make large-snapshot` uses 3 GB.
+//! Saves and restores a large store, and measures the memory that this takes. `make long NAME=large-snapshot` uses 3 GB.
 
 use std::future::ready;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! | `PORTOLAN_BURST_SERVICES` | the number of services (1,000) |
 //! | `PORTOLAN_IDLE_READS` | the number of idle blocking reads (5,000) |
 //!
-//! `make burst` runs both at full size against the release program, and compares with the real
+//! `make long NAME=burst` runs both at full size against the release program, and compares with the real
 //! Consul.
 
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `PORTOLAN_PARTITION_ROUNDS` | how often each fault is injected; by default only some, once |
 //!
-//! `make partition` injects every fault three times, against the release program.
+//! `make long NAME=partition` injects every fault three times, against the release program.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

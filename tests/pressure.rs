@@ -1,7 +1,7 @@
 //! Tests that a few busy clients make no request of the others fail, with a short run of
 //! `tests/peers/pressure`.
 //!
-//! `make pressure` runs the same cases at full length against the release program, and also limits
+//! `make long NAME=pressure` runs the same cases at full length against the release program, and also limits
 //! how long the others wait. It also measures the memory that a server keeps after heavy work.
 
 use std::process::Stdio;

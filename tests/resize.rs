@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `PORTOLAN_RESIZE_WRITERS` | the number of writers (16); if it is set, they must reach 1,000 writes a second |
 //!
-//! `make resize` runs it with 64 writers against the release program.
+//! `make long NAME=resize` runs it with 64 writers against the release program.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `PORTOLAN_ROLLING_ROUNDS` | how often all servers are restarted and replaced (1) |
 //!
-//! `make rolling` does it three times, against the release program.
+//! `make long NAME=rolling` does it three times, against the release program.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};

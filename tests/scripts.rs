@@ -6,28 +6,29 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::{program, setting, shared_input, skip};
+use crate::harness::{has_programs, program, setting, skip};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The files of `tests/hosts` that are no scenario: tools, shared functions and benchmarks.
-const NOT_SCENARIOS: [&str; 15] = [
+const NOT_SCENARIOS: [&str; 13] = [
     "common",
     "debian",
     "dry-run",
     "engines",
     "examples",
     "functions",
-    "in-memory",
+    "images",
     "laptop",
     "machines",
     "steps",
     "compose",
-    "release",
     "scale",
-    "setup",
     "speed",
 ];
+
+/// The scripts that only the module `before_release` runs.
+const BEFORE_RELEASE: [&str; 3] = ["release", "setup", "traffic"];
 
 /// Defines a test for each script of `tests/hosts`, with the variables that shorten it.
 macro_rules! scenarios {
@@ -63,7 +64,6 @@ scenarios! {
     recipes: [],
     restart: [],
     services: [],
-    traffic: [("PARTS", "switch backup removal"), ("SLOWDOWN", "3")],
     tunnel: [],
     tutorial: [],
 }
@@ -75,51 +75,110 @@ fn every_script_for_hosts_is_run() {
         .map(|file| file.unwrap().file_name().into_string().unwrap())
         .filter(|name| !name.contains(['.', '_']) && !NOT_SCENARIOS.contains(&name.as_str()))
         .collect();
-    assert_eq!(scripts, SCENARIOS.iter().map(|name| (*name).to_owned()).collect());
+    assert_eq!(
+        scripts,
+        SCENARIOS.iter().chain(&BEFORE_RELEASE).map(|name| (*name).to_owned()).collect()
+    );
 }
 
 #[test]
 fn the_helm_chart() {
-    run(Path::new(".ci/charts"), &[], &[]);
+    if has_programs(&["python3"]) {
+        run(Path::new(".ci/charts"), &[], &[]);
+    }
 }
 
 /// What earlier releases stored and offered still works.
 mod released {
-    use super::{run, run_on_hosts, shared_input};
+    use super::{has_programs, run};
+    use crate::harness::{released, releases};
 
     #[test]
     fn check() {
-        let Some(script) = shared_input("released/check") else { return };
-        run(&script, &[], &[]);
+        if releases().all(|commit| released(commit).is_some()) && has_programs(&["python3", "dig", "jq"])
+        {
+            run("tests/released/check".as_ref(), &[], &[]);
+        }
     }
 
     #[test]
     fn protocols() {
-        let Some(script) = shared_input("released/protocols") else { return };
-        run(&script, &[], &[]);
+        // The earlier releases have only Consul's protocol.
+        for commit in releases().skip_while(|commit| *commit != "2b8c2bd") {
+            if let Some(release) = released(commit)
+                && has_programs(&["python3"])
+            {
+                run("tests/released/protocols".as_ref(), &[release.to_str().unwrap()], &[]);
+            }
+        }
+    }
+}
+
+/// The scripts of `make test-release`.
+mod before_release {
+    use std::path::Path;
+    use std::process::Command;
+
+    use super::{ROOT, run_on_hosts, setting, skip};
+
+    /// The clocks of emulated machines run slower, so that a debug program meets its deadlines.
+    const SLOW: (&str, &str) = ("SLOWDOWN", "3");
+
+    fn run(script: &str, variables: &[(&str, &str)]) {
+        run_on_hosts(Path::new(script), &[], variables);
     }
 
     #[test]
-    fn hosts() {
-        let Some(script) = shared_input("released/hosts") else { return };
-        run_on_hosts(&script, &[], &[]);
+    fn hosts_anywhere_move_and_lose_their_relay() {
+        run("tests/hosts/anywhere", &[]);
     }
 
     #[test]
-    fn fleet() {
-        let Some(script) = shared_input("released/fleet") else { return };
-        run_on_empty_disk(&script, "42155b5");
+    fn setup_with_mistakes() {
+        run("tests/hosts/setup", &[("PART", "mistakes")]);
     }
 
     #[test]
-    fn fleet_with_backups() {
-        let Some(script) = shared_input("released/fleet") else { return };
-        run_on_empty_disk(&script, "2b8c2bd");
+    fn setup_with_an_upgrade() {
+        run("tests/hosts/setup", &[("PART", "upgrade")]);
     }
 
-    /// The script counts the open alerts, and its hosts would raise some if this machine's disk is nearly full.
-    fn run_on_empty_disk(script: &std::path::Path, release: &str) {
-        run_on_hosts("tests/hosts/in-memory".as_ref(), &[script.to_str().unwrap(), release], &[]);
+    #[test]
+    fn networks_of_2d4a3ae_are_upgraded() {
+        run("tests/released/hosts", &[]);
+    }
+
+    #[test]
+    fn machines_encrypt_their_traffic() {
+        run(
+            "tests/hosts/traffic",
+            &[("PARTS", "refusal switch backup port mtu reboot removal"), SLOW],
+        );
+    }
+
+    #[test]
+    fn machines_are_upgraded_and_encrypted() {
+        run("tests/hosts/traffic", &[("PARTS", "upgrade"), SLOW]);
+    }
+
+    #[test]
+    fn machines_follow_the_tutorial() {
+        run("tests/hosts/tutorial", &[("KIND", "machines")]);
+    }
+
+    #[test]
+    fn the_files_of_the_release_work_on_other_systems() {
+        let root = Path::new(ROOT);
+        let files = root.join(setting("DIST").as_deref().unwrap_or("target/dist"));
+        if !files.join("SHA256SUMS").exists() || !rustix::process::geteuid().is_root() {
+            return skip("other systems", "it needs root, and the files of `make release`");
+        }
+
+        let systems = setting("SYSTEMS").unwrap_or_default();
+        let status = Command::new(root.join("tests/hosts/release"))
+            .args(systems.split_whitespace())
+            .status();
+        assert!(status.unwrap().success());
     }
 }
 

@@ -1,7 +1,7 @@
 //! Three servers that are far apart and have slow disks: elections while they are idle, and the time from the loss
 //! of the leader's host to the next write.
 //!
-//! The short form asserts that Portolan works in one such setting. `make slow-machines` prints a table of round
+//! The short form asserts that Portolan works in one such setting. `make long NAME=slow-machines` prints a table of round
 //! trips by syncs, beside the real Consul and etcd. All three run at their defaults.
 
 use std::net::SocketAddr;

@@ -1,28 +1,16 @@
 //! `acl.enabled` in a cluster that is not secure: the upgrade from a release without tokens, and a revocation.
 
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
-use tempfile::TempDir;
 
 use crate::harness::{
     Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, back_off, command,
-    create_token, dns_query, free_address, is_consul, shared_input, skip, until,
+    create_token, dns_query, free_address, is_consul, released, skip, until,
 };
 
 const LIMIT: Duration = Duration::from_mins(1);
 const DNS_TOKEN: &str = "dddddddd-dddd-dddd-dddd-dddddddddddd";
-
-pub(crate) fn unpack_release(packed: &Path, folder: &Path) -> PathBuf {
-    let program = folder.join("portolan");
-    let mut xz = std::process::Command::new("xz");
-    xz.arg("-dc").arg(packed).stdout(std::fs::File::create(&program).unwrap());
-    assert!(xz.status().unwrap().success());
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-    program
-}
 
 async fn wait_for_status(http: &Http, path: &str, status: u16) {
     let has = || async { http.try_get(path).await.ok().filter(|it| it.status == status) };
@@ -43,9 +31,7 @@ async fn tokens_wait_for_the_last_server_and_old_agents_keep_their_services() {
     if is_consul() {
         return skip("tokens in a mixed cluster", "the earlier release can't join Consul");
     }
-    let Some(packed) = shared_input("released/2d4a3ae/portolan.xz") else { return };
-    let folder = TempDir::new().unwrap();
-    let release = unpack_release(&packed, folder.path());
+    let Some(release) = released("2d4a3ae") else { return };
     let join = vec![free_address(), free_address()];
     let role = Role::Server { expect: 1, join: Vec::new() };
     let mut new = Agent::new("new", join[0], &role, &[]);

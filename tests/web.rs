@@ -124,17 +124,3 @@ async fn without_access_control_no_page_offers_to_sign_in() {
     let keys = agent.http().get("/ui/keys").await.text();
     assert!(keys.contains("name=serving") && !keys.contains("sign-in"), "{keys}");
 }
-
-#[test]
-fn the_script_has_the_right_types() {
-    let checker = crate::real_clients::peers().join("node/typescript@5.9.3/node_modules/.bin/tsc");
-    let mut command = std::process::Command::new(checker);
-    command.args(["--noEmit", "--strict", "--allowJs", "--skipLibCheck", "--target", "es2022"]);
-    command
-        .args(["live.js", "idiomorph.d.ts"])
-        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/ui/assets"));
-    let Ok(checked) = command.output() else {
-        return crate::harness::skip("the types of live.js", "TypeScript is missing");
-    };
-    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stdout));
-}

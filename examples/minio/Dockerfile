@@ -1,13 +1,12 @@
-# Debian has no MinIO, so the program comes from conda-forge's package for x86-64.
+# Debian has no MinIO, so the program comes from conda-forge.
+FROM mambaorg/micromamba:2 AS package
+RUN micromamba create --yes --no-deps --prefix /tmp/minio --channel conda-forge minio-server=2025.01.20.14.49.07
+
 FROM debian:12-slim
-ARG PACKAGE=minio-server-2025.01.20.14.49.07-hbcca054_1
-ARG SHA256=64ec235861580506d91aea596e7459afe2587322567246a35b247318606db43b
+COPY --from=package --chown=0:0 /tmp/minio/bin/minio /usr/bin/
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates curl unzip zstd \
-    && curl -fsSL -o /tmp/package https://conda.anaconda.org/conda-forge/linux-64/$PACKAGE.conda \
-    && echo "$SHA256  /tmp/package" | sha256sum -c \
-    && unzip -p /tmp/package pkg-$PACKAGE.tar.zst | tar --zstd -xC /usr bin/minio \
-    && rm -rf /var/lib/apt/lists/* /tmp/package \
+    && apt-get install -y --no-install-recommends ca-certificates curl \
+    && rm -rf /var/lib/apt/lists/* \
     && useradd --system --create-home minio \
     && install -d -o minio -g minio /data
 USER minio

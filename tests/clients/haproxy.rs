@@ -78,7 +78,7 @@ async fn register(http: &Http, at: u16, weight: u16, status: &str) {
 #[tokio::test]
 async fn haproxy_follows_srv_records() {
     let Some(program) = find("haproxy").filter(|_| !is_consul()) else {
-        let why = "no HAProxy here (tests/peers/get --clients)";
+        let why = "no HAProxy here (tests/peers/get)";
         return skip("haproxy_follows_srv_records", why);
     };
     let mut cluster = Cluster::start().await;

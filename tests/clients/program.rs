@@ -7,6 +7,8 @@ use std::process::{Command as Blocking, Stdio};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
+use crate::real_clients::peers;
+
 /// The folders in which programs are searched. Debian puts some outside the usual `PATH`.
 const FOLDERS: [&str; 4] =
     ["/usr/local/bin", "/usr/bin", "/usr/sbin", "/usr/lib/postgresql/15/bin"];
@@ -16,9 +18,10 @@ const LINES_SHOWN: usize = 40;
 /// in a session of its own; SIGQUIT stops it at once.
 const PID_FILES: [&str; 1] = ["data/postmaster.pid"];
 
-/// Returns the path of a program, if it is installed.
+/// Returns the path of a program, if it is installed or unpacked.
 pub(crate) fn find(name: &str) -> Option<PathBuf> {
-    FOLDERS.iter().map(|folder| Path::new(folder).join(name)).find(|path| path.exists())
+    let folders = FOLDERS.iter().map(PathBuf::from).chain([peers().join("tools/bin")]);
+    folders.map(|folder| folder.join(name)).find(|path| path.exists())
 }
 
 /// A running program. Dropping it kills the program and all its children.

@@ -137,7 +137,7 @@ async fn prometheus_discovers_and_drops_targets() {
 #[tokio::test]
 async fn vmagent_discovers_and_drops_targets() {
     let Some(program) = find("vmagent").filter(|_| !is_consul()) else {
-        let why = "no vmagent here (tests/peers/get --clients)";
+        let why = "no vmagent here (tests/peers/get)";
         return skip("vmagent_discovers_and_drops_targets", why);
     };
     let arguments = |folder: &Path, address| {

@@ -21,7 +21,7 @@ const RULES: &str = r#"service_prefix "" { policy = "read" } node_prefix "" { po
 async fn traefik_routes_to_the_services_that_its_token_may_read() {
     let program = peers().join("recipes/bin/traefik");
     if !program.exists() || is_consul() {
-        let why = "Traefik not fetched (tests/peers/get --clients)";
+        let why = "Traefik not fetched (tests/peers/get)";
         return skip("traefik_routes_to_the_services_that_its_token_may_read", why);
     }
     let (cluster, login) = Login::start_cluster(RULES).await;

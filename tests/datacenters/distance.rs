@@ -2,7 +2,7 @@
 //! the server that holds a link.
 //!
 //! `dc2` and `dc3` are linked to `dc1`, and `dc3` is behind NAT. The short form asserts what happens and
-//! prints the times. `make datacenters` runs more rounds and checks the limits too.
+//! prints the times. `make long NAME=datacenters` runs more rounds and checks the limits too.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;

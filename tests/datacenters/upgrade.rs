@@ -1,20 +1,16 @@
 //! A datacenter in which servers and agents of the release `42155b5` still run.
 
 use serde_json::json;
-use tempfile::TempDir;
 
-use crate::harness::{Agent, Role, free_address, is_consul, program, shared_input, until};
-use crate::tokens::unpack_release;
+use crate::harness::{Agent, Role, free_address, program, released, until};
 
 use super::sites::{LIMIT, Site};
 
 #[tokio::test]
 async fn links_wait_for_the_last_server_and_old_agents_keep_working() {
-    let Some(packed) = shared_input("released/42155b5/portolan.xz").filter(|_| !is_consul()) else {
+    let Some(release) = released("42155b5") else {
         return;
     };
-    let folder = TempDir::new().unwrap();
-    let release = unpack_release(&packed, folder.path());
     let mut mixed = Site::prepare("dc1", 3, &[]);
     let old = mixed.cluster.servers.remove(2).with_program(release.clone());
     mixed.cluster.servers.push(old);

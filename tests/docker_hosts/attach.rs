@@ -32,6 +32,8 @@ fn running_containers_get_more_interfaces() {
     impossible_requests_are_refused(h1, h2);
     a_client_on_another_host_is_refused(h1, h2);
     a_restart_keeps_only_the_interfaces_that_docker_knows(h1);
+
+    super::restore::a_change_just_after_a_restore_does_not_hide_it(&hosts);
 }
 
 fn another_host_finds_the_container_in_a_network(h1: &Host, h2: &Host) {

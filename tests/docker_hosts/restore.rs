@@ -1,19 +1,11 @@
 //! After a restore, a host publishes its containers again, also if it changes one of them before it has
 //! noticed the restore.
 
-use super::harness::{Engine, Hosts, seconds, wait_until};
+use super::harness::{Hosts, seconds, wait_until};
 
-#[test]
-fn a_change_just_after_a_restore_does_not_hide_it() {
-    // No machine has this address, so questions that the agents don't answer leave no host.
-    let Some(hosts) = Hosts::boot_with([Engine::V28; 2], &["--dns=192.0.2.53"]) else { return };
+/// Runs on the hosts of `attach`, which have the network `shop`.
+pub(super) fn a_change_just_after_a_restore_does_not_hide_it(hosts: &Hosts<2>) {
     let [h1, h2] = hosts.all();
-    h1.start_agent("-server -bootstrap-expect=1");
-    h2.start_agent(&format!("-retry-join={}", h1.address()));
-    h1.wait_for_success("portolan network create shop", seconds(30));
-    for host in hosts.all() {
-        host.wait_for_network("shop", seconds(10));
-    }
     let start = |name: &str| format!("docker run -d --name {name} --network shop box:1 sleep 1000");
     let has_name = |name: &str, expected: bool| {
         let lookup = format!("docker exec asking nslookup -type=a -timeout=1 {name}.");
@@ -23,7 +15,7 @@ fn a_change_just_after_a_restore_does_not_hide_it() {
         });
     };
     h1.run(&start("asking"));
-    for name in ["gone", "other"] {
+    for name in ["gone", "leaving"] {
         h2.run(&start(name));
         has_name(name, true);
     }
@@ -33,7 +25,7 @@ fn a_change_just_after_a_restore_does_not_hide_it() {
     h2.run(&start("late"));
     has_name("late", true);
 
-    h2.run(&format!("portolan snapshot restore {file} && docker network disconnect shop other"));
+    h2.run(&format!("portolan snapshot restore {file} && docker network disconnect shop leaving"));
     has_name("late", true);
     has_name("gone", false);
 }

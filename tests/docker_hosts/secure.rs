@@ -2,7 +2,7 @@
 //! Afterwards, `node rm` takes a host out of the network.
 
 use super::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::shared_input;
+use crate::harness::released;
 
 const ENGINES: [Engine; 5] =
     [Engine::V28, Engine::Absent, Engine::Absent, Engine::V28, Engine::V28];
@@ -23,9 +23,10 @@ const LOAD_OF_CONTAINER: &str = "
 
 #[test]
 fn a_conversion_disturbs_nothing_and_a_removal_closes_the_tunnel() {
+    let Some(release) = released("2d4a3ae") else { return };
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let [h1, h2, _, h4, h5] = hosts.all();
-    start_and_upgrade(&hosts);
+    start_and_upgrade(&hosts, &release);
     let load = Load::start(hosts.all().iter().collect(), h4);
 
     let shown = h2.run("portolan secure -dry-run");
@@ -56,9 +57,10 @@ fn a_conversion_disturbs_nothing_and_a_removal_closes_the_tunnel() {
 
 #[test]
 fn a_conversion_goes_on_after_the_leader_was_killed() {
+    let Some(release) = released("2d4a3ae") else { return };
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let [h1, leader, h3, h4, h5] = hosts.all();
-    start_and_upgrade(&hosts);
+    start_and_upgrade(&hosts, &release);
     leader.stop_agent();
     leader.restart_agent_with_failpoints("identity.write.after=abort");
     let id = leader.run(&format!("cat {}", leader.file("agent/node-id").display())).stdout;
@@ -84,14 +86,9 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
 }
 
 /// Starts three servers and two agents of the release, and a service on each host with Docker.
-fn start_and_upgrade(hosts: &Hosts<5>) {
+fn start_and_upgrade(hosts: &Hosts<5>, release: &std::path::Path) {
     let all @ [h1, _, _, h4, h5] = hosts.all();
-    let mut old = hosts.folder().join("released").display().to_string();
-    if let Some(release) = shared_input("released/2d4a3ae/portolan.xz") {
-        h1.run(&format!("xz -dc {} >{old}; chmod +x {old}", release.display()));
-    } else {
-        "portolan".clone_into(&mut old);
-    }
+    let old = release.display().to_string();
     let key = h1.run("portolan keygen").stdout;
     let join = format!("-encrypt={key} -retry-join={} -retry-interval=1s", h1.address());
     for (index, host) in all.iter().enumerate() {

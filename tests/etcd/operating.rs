@@ -8,9 +8,8 @@ use tempfile::TempDir;
 
 use super::harness::{ETCD_PORT, Endpoint, one_server};
 use crate::harness::{
-    Agent, Cluster, Role, command, free_address, is_consul, program, shared_input, until, within,
+    Agent, Cluster, Role, command, free_address, is_consul, program, released, until, within,
 };
-use crate::tokens::unpack_release;
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -176,12 +175,12 @@ pub(crate) async fn replace(
 
 #[tokio::test]
 async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back() {
-    let Some(packed) = shared_input("released/42155b5/portolan.xz").filter(|_| !is_consul()) else {
+    let Some(old) = released("42155b5") else {
         return;
     };
     let folder = TempDir::new().unwrap();
-    let (old, new, file) =
-        (unpack_release(&packed, folder.path()), program(), folder.path().join("etcd.hcl"));
+    let new = program();
+    let file = folder.path().join("etcd.hcl");
     std::fs::write(&file, "").unwrap();
     let join = [(); 3].map(|()| free_address());
     let mut cluster = Cluster { servers: Vec::new() };

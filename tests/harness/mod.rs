@@ -34,7 +34,7 @@ pub(crate) use network::{Host, Network, on_network};
 pub(crate) use process::{Agent, Role, command, is_consul, program, setting};
 pub(crate) use random::Rng;
 pub(crate) use released::{last_release, released, releases};
-pub(crate) use skip::{print_uncaptured, shared_input, skip};
+pub(crate) use skip::{has_programs, print_uncaptured, shared_input, skip};
 pub(crate) use tokens::{DENY_BY_DEFAULT, Login, MANAGEMENT_TOKEN, create_token};
 pub(crate) use wait::{back_off, is_benchmark, poll_interval, report_time, until, within};
 pub(crate) use web::Web;

@@ -12,8 +12,19 @@ pub(crate) fn skip(test: &str, why: &str) {
     print_uncaptured(&format!("SKIPPED: {test}: {why}"));
 }
 
-/// Returns a path in the folder `shared` beside the checkout, which has public files and earlier
-/// releases. Nothing can fetch that folder, so a missing path is reported but fails no test.
+/// Whether all these programs are in `PATH`. If not, the test is reported as skipped.
+pub(crate) fn has_programs(names: &[&str]) -> bool {
+    let path = setting("PATH").unwrap_or_default();
+    let exists = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).exists());
+    let Some(missing) = names.iter().find(|name| !exists(name)) else { return true };
+
+    let why = format!("there is no {missing}, which `make test` brings along");
+    skip(std::thread::current().name().unwrap_or("a test"), &why);
+    false
+}
+
+/// Returns a path in the folder `shared` beside the checkout, which has public Compose files.
+/// Nothing can fetch that folder, so a missing path is reported but fails no test.
 pub(crate) fn shared_input(path: &str) -> Option<PathBuf> {
     let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared").join(path).canonicalize();
     if found.is_err() {

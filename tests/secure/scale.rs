@@ -11,7 +11,7 @@
 //! | `PORTOLAN_SCHEDULE_IDLE_SECONDS` | for how long the idle fleet is watched (2) |
 //! | `PORTOLAN_SCHEDULE_BACK` | if set, the test of autoscaling also waits until the copies are removed |
 //!
-//! `make schedule` runs it at full size.
+//! `make long NAME=schedule` runs it at full size.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! The soak: three servers take a steady load through Consul's, etcd's and ZooKeeper's protocol at once, while
-//! their leader is killed again and again. `make soak` runs it for an hour, and `make test` for one kill.
+//! their leader is killed again and again. `make long NAME=soak` runs it for an hour, and `make test` for one kill.
 //!
 //! Each key is a counter that one writer raises by compare-and-set, so a later write can't hide a lost one
 //! (`counter`). Each watcher has to see every count of its key (`load`). Sessions and leases come and go beside

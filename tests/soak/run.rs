@@ -76,6 +76,9 @@ struct Soak {
 
 #[tokio::test]
 async fn three_protocols_lose_nothing_while_leaders_are_killed() {
+    if !crate::harness::has_programs(&["ss"]) {
+        return;
+    }
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     LocalSet::new().run_until(Box::pin(run(Plan::from_settings()))).await;

@@ -10,9 +10,8 @@ use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port, word}
 use crate::etcd::operating::{
     admin_socket, files_of, open_port, replace, snapshot, wait_for_status,
 };
-use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, shared_input, until};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, released, until};
 use crate::secure::fleet::Member;
-use crate::tokens::unpack_release;
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -95,12 +94,12 @@ async fn a_cluster_that_is_rebuilt_from_its_backup_has_the_tree() -> anyhow::Res
 #[tokio::test]
 async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back()
 -> anyhow::Result<()> {
-    let Some(packed) = shared_input("released/42155b5/portolan.xz").filter(|_| !is_consul()) else {
+    let Some(old) = released("42155b5") else {
         return Ok(());
     };
     let folder = TempDir::new()?;
-    let (old, new, file) =
-        (unpack_release(&packed, folder.path()), program(), folder.path().join("port.hcl"));
+    let new = program();
+    let file = folder.path().join("port.hcl");
     std::fs::write(&file, "")?;
     let join = [(); 3].map(|()| free_address());
     let role = Role::Server { expect: 3, join: join.to_vec() };

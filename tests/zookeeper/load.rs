@@ -1,4 +1,4 @@
-//! Many clients at once. `make bench BENCH=--zookeeper-api` measures the same cases at their full size.
+//! Many clients at once. `make long NAME=bench BENCH=--zookeeper-api` measures the same cases at their full size.
 
 use std::cell::Cell;
 use std::net::SocketAddr;

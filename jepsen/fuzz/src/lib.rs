@@ -2,7 +2,7 @@
 //!
 //! The targets are next to the parsers, in `fuzz.rs` files behind the `fuzz` feature. This crate
 //! runs them in two ways. An ordinary test uses the stored inputs (`corpus` and `regressions`) and
-//! mutations of them. `make fuzz` uses libFuzzer, which is guided by coverage. Both enforce each
+//! mutations of them. `make long NAME=fuzz` uses libFuzzer, which is guided by coverage. Both enforce each
 //! target's memory limit.
 
 mod meter;

@@ -42,7 +42,7 @@ fn transactions_watches_and_leases_of_etcd_are_valid_under_kill_pause_and_partit
     check_runs(Kind::OursEtcd, 200, |_| runs.into());
 }
 
-/// `rate` limits the requests in a second, so that other tests have a processor too. `make jepsen` has no limit.
+/// `rate` limits the requests in a second, so that other tests have a processor too. `make long NAME=jepsen` has no limit.
 fn check_runs(target: Kind, rate: u32, runs: impl FnOnce(&Path) -> Vec<Run>) {
     if let Err(reason) = Network::new(1) {
         return report(&format!("SKIPPED: the workloads under faults: no network here: {reason}"));

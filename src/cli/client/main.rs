@@ -1,7 +1,7 @@
 //! The client: the commands that work on a cluster from another machine, without the server.
 //!
 //! It is a package of its own and no feature of the full program, so that both share all compiled crates.
-//! `make client-macos` checks that those below it need no Linux.
+//! `make long NAME=client-macos` checks that those below it need no Linux.
 
 mod host_commands;
 mod table;

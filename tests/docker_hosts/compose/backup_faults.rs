@@ -2,7 +2,7 @@
 
 use super::fleet::{NO_RESOLVER, Project, start_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
-use crate::harness::{shared_input, skip};
+use crate::harness::skip;
 
 const IMAGE: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/postgres.tar";
 const YAML: &str = "
@@ -25,13 +25,10 @@ const SMALL_DISK: &str = "mkdir -p $FOLDER/small; mount -t tmpfs -o size=200m sm
 
 #[test]
 fn a_backup_of_a_full_disk_passes_its_test_until_it_is_damaged() {
-    if shared_input("peers/images").is_none() {
-        return;
-    }
     let Some(hosts) = Hosts::boot_with([Engine::V28; 2], NO_RESOLVER) else { return };
     let [h1, h2] = hosts.all();
     if !h1.try_run(&format!("test -f {IMAGE}")).succeeded() {
-        return skip("PostgreSQL", "run 'peers/images get'");
+        return skip("PostgreSQL", "run 'tests/hosts/images get'");
     }
     h2.boot_again(Engine::V28, SMALL_DISK, NO_RESOLVER);
     h2.run(&format!("docker load -qi {IMAGE}"));

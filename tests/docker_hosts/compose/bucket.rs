@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
-use crate::harness::{setting, shared_input, skip};
+use crate::harness::{setting, skip};
 
 const PEERS: &str = "${PEERS:-$HOME/.cache/portolan-peers}";
 const SECRET: &str = "secret-of-the-bucket";
@@ -36,16 +36,13 @@ fn number(name: &str) -> Option<u32> {
 
 #[test]
 fn a_database_comes_back_from_a_bucket() {
-    if shared_input("peers/images").is_none() {
-        return;
-    }
     let Some(hosts) = Hosts::boot_with([Engine::V28; 3], NO_RESOLVER) else { return };
     let [h1, h2, h3] = hosts.all();
     if !h1
         .try_run(&format!("test -x {PEERS}/recipes/bin/minio -a -f {PEERS}/images/postgres.tar"))
         .succeeded()
     {
-        return skip("a bucket", "run 'tests/peers/get --clients' and 'peers/images get'");
+        return skip("a bucket", "run 'tests/peers/get --clients' and 'tests/hosts/images get'");
     }
     if setting("PORTOLAN_REFLINKS").is_some() {
         h2.boot_on_xfs();

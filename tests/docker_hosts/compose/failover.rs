@@ -1,4 +1,4 @@
-//! Hosts, agents and leaders die. The times are printed for `make compose-speed`, and not asserted.
+//! Hosts, agents and leaders die. The times are printed for `make long NAME=compose-speed`, and not asserted.
 
 use std::collections::BTreeSet;
 
@@ -217,12 +217,10 @@ fn lose_the_leader_during_up(hosts: &Hosts<3>) {
     chain.wait_for("compose down", seconds(60));
 }
 
-#[test]
-fn down_removes_a_network_whose_last_user_has_just_died() {
-    let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
-    let [h1, h2] = hosts.all();
-    start_cluster(&[h1, h2], 1);
-    let file = "services: {a: {image: 'box:1', init: true, command: sleep 1000}}";
+/// Runs last on the hosts of `upkeep`, because it leaves the second one off.
+pub(super) fn down_removes_a_network_whose_last_user_has_just_died([h1, h2]: &[Host; 2]) {
+    let file = "services: {a: {image: 'box:1', init: true, command: sleep 1000,
+        deploy: {placement: {constraints: [node.hostname == h1]}}}}";
     let app = Project::new(h1, "app", file);
     app.shell("compose up -d");
     h2.wait_for_network("app_default", seconds(30));

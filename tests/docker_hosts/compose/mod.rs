@@ -26,6 +26,7 @@ mod settings;
 mod shop;
 mod tokens;
 mod updates;
+mod upgrade;
 mod upkeep;
 mod usage;
 mod volumes;

@@ -79,6 +79,8 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
         "{interrupted:?}"
     );
     broken.shell("compose down; portolan status");
+
+    super::outcome::all_clients_have_the_same_outcome(host);
 }
 
 fn take_over(notes: &Project<'_>) {

@@ -6,9 +6,9 @@ use reqwest::header::{COOKIE, SET_COOKIE};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::fleet::{NO_RESOLVER, Project};
+use super::fleet::Project;
 use super::web::socket_of;
-use crate::docker_hosts::harness::{Engine, Hosts, seconds, wait_until};
+use crate::docker_hosts::harness::{Host, seconds, wait_until};
 use crate::harness::Web;
 
 /// A service whose health check is `check`, with further keys.
@@ -26,11 +26,8 @@ services:
     )
 }
 
-#[test]
-fn the_library_the_command_the_page_and_status_have_the_same_outcome() {
-    let Some(hosts) = Hosts::boot_with([Engine::V28], NO_RESOLVER) else { return };
-    let [host] = hosts.all();
-    host.start_agent("-dev");
+/// Runs on the host of `one_host`.
+pub(super) fn all_clients_have_the_same_outcome(host: &Host) {
     let shop = Project::new(host, "shop", &file("true", ""));
     shop.wait_for("compose up --dry-run", seconds(60));
     let clients = Clients::new(&socket_of(host));

@@ -3,7 +3,7 @@
 use super::fleet::{NO_RESOLVER, Project, running, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
-use crate::harness::{shared_input, skip};
+use crate::harness::skip;
 
 const SHOP: &str = include_str!("../../../examples/shop/compose.yaml");
 const IMAGES: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images";
@@ -11,14 +11,14 @@ const ROWS: &str = "[ $(compose exec -T db psql -U shop -Atc 'SELECT count(*) FR
 
 #[test]
 fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
-    if shared_input("peers/images").is_none() {
-        return;
-    }
     let engines = [Engine::V28, Engine::V28, Engine::V26, Engine::Absent];
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
     let [h1, h2, h3, laptop] = hosts.all();
     if !h1.try_run(&format!("test -d {SSHD} -a -d {IMAGES}")).succeeded() {
-        return skip("the first example", "run 'tests/hosts/engines get' and 'peers/images get'");
+        return skip(
+            "the first example",
+            "run 'tests/hosts/engines get' and 'tests/hosts/images get'",
+        );
     }
     set_up_ssh(h1, laptop, &hosts.folder().join("key").display().to_string());
     std::thread::scope(|scope| {

@@ -4,7 +4,7 @@
 use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
 use super::load::Load;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
-use crate::harness::{is_benchmark, setting, shared_input, skip};
+use crate::harness::{is_benchmark, setting, skip};
 
 const NGINX: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/nginx.tar";
 const PROXY: &str = "server { listen 80; access_log off; location / { proxy_pass http://web; } }";
@@ -47,15 +47,12 @@ fn versions(hosts: &[Host]) -> String {
 
 #[test]
 fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
-    if shared_input("peers/images").is_none() {
-        return;
-    }
     let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V28, Engine::V26], NO_RESOLVER) else {
         return;
     };
     let all @ [h1, _, h3] = hosts.all();
     if !h1.try_run(&format!("test -e {NGINX}")).succeeded() {
-        return skip("updates behind nginx", "run 'peers/images get'");
+        return skip("updates behind nginx", "run 'tests/hosts/images get'");
     }
     h1.run(&format!("docker load -qi {NGINX}"));
     start_cluster(&all.each_ref(), 3);

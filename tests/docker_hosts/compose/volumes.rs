@@ -9,7 +9,7 @@ use super::failover::{leader, others};
 use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds, wait_until};
 use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
-use crate::harness::{setting, shared_input, skip};
+use crate::harness::{setting, skip};
 
 const IMAGE: &str = "${PEERS:-$HOME/.cache/portolan-peers}/images/postgres.tar";
 const YAML: &str = "
@@ -28,14 +28,11 @@ const ROWS: &str = "sql 'SELECT count(*), sum(hashtext(text)) FROM rows'";
 
 #[test]
 fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
-    if shared_input("peers/images").is_none() {
-        return;
-    }
     let engines = [Engine::V28, Engine::V28, Engine::V26, Engine::Absent];
     let Some(hosts) = Hosts::boot_with(engines, NO_RESOLVER) else { return };
     let ([h1, h2, h3, laptop], servers) = (hosts.all(), &hosts.all()[..3]);
     if !h1.try_run(&format!("test -d {SSHD} -a -f {IMAGE}")).succeeded() {
-        return skip("volumes", "run 'tests/hosts/engines get' and 'peers/images get'");
+        return skip("volumes", "run 'tests/hosts/engines get' and 'tests/hosts/images get'");
     }
     set_up_ssh(h1, laptop, &hosts.folder().join("key").display().to_string());
     std::thread::scope(|scope| {

@@ -13,8 +13,11 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers/kubernete
 #[tokio::test]
 async fn kubernetes_works_although_the_leader_is_killed() {
     if !peers().join("kubernetes/bin/kube-apiserver").exists() {
-        let why = "Kubernetes not fetched (tests/peers/get --clients)";
+        let why = "Kubernetes not fetched (tests/peers/get)";
         return skip("kubernetes_works_although_the_leader_is_killed", why);
+    }
+    if !crate::harness::has_programs(&["jq"]) {
+        return;
     }
     let mut cluster = three_servers(&[]).await;
     let urls: Vec<_> = cluster.servers.iter().map(|server| Endpoint::of(server).url()).collect();

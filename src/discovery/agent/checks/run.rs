@@ -329,7 +329,9 @@ mod tests {
         let mut output = BufReader::new(container.stdout.take().unwrap());
         output.read_line(&mut line).await.unwrap();
         if line != "ready\n" {
-            println!("SKIPPED: no network namespaces here");
+            // `cargo test` would hide a `println!`.
+            let note = b"SKIPPED: a check from inside a container: no network namespaces here\n";
+            std::io::Write::write_all(&mut std::io::stderr(), note).unwrap();
             return;
         }
         let path: PathBuf = format!("/proc/{}/ns/net", container.id().unwrap()).into();

@@ -1,4 +1,4 @@
-//! Compares the address of a service with that of its copy, for `make balance-speed`. Without
+//! Compares the address of a service with that of its copy, for `make long NAME=balance-speed`. Without
 //! `BALANCE_ROUNDS`, one short round only shows that a large table works.
 //!
 //! One thread is both the client and the server, and the kernel does all its work on that thread. So the

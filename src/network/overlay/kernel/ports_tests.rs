@@ -19,7 +19,7 @@ const ENTRANCE: [u8; 4] = [198, 51, 100, 1];
 async fn a_port_leads_to_another_host_and_back() {
     for program in ["iptables", "iptables-legacy"] {
         if Command::new(program).arg("--version").output().is_err() {
-            println!("SKIPPED: there is no {program}");
+            super::tests::skip(&format!("there is no {program}"));
             continue;
         }
         forward_behind(program).await;

@@ -128,7 +128,7 @@ pub(super) async fn two_hosts() -> Option<[TestHost; 2]> {
     let first = match new_namespace(&visitor).await {
         Ok(namespace) => namespace,
         Err(error) => {
-            println!("SKIPPED: no network namespaces here: {error}");
+            skip(&format!("no network namespaces here: {error}"));
             return None;
         }
     };
@@ -539,4 +539,10 @@ async fn ten_thousand_entries_are_repaired() {
         let changes = first.kernel.reconcile(&wanted).await.expect("changes");
         assert_eq!(changes, Changes { added, removed: 0 });
     }
+}
+
+/// Names the running test as skipped. `cargo test` would hide a `println!`.
+pub(super) fn skip(why: &str) {
+    let line = format!("SKIPPED: {}: {why}\n", std::thread::current().name().unwrap_or("a test"));
+    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
 }

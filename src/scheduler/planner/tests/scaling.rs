@@ -13,9 +13,6 @@ use crate::usage_history::{Demands, Moment};
 
 /// The load for which one copy is enough, in thousandths of a processor.
 const TARGET: u64 = 600;
-/// The requests in each minute of a day at the web site of the 1998 World Cup (Arlitt and Jin).
-const RECORDED: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../shared/loads/worldcup-1998-06-30.txt");
 
 struct Loaded {
     fleet: Fleet,
@@ -215,11 +212,14 @@ fn assert_no_oscillation(name: &str, minutes: &[u64], turns_max: usize) {
 #[test]
 fn a_day_shows_no_oscillation() {
     assert_no_oscillation("at the edge of nine copies", &[9 * TARGET + 1; 180], 0);
-    let Ok(recorded) = std::fs::read_to_string(RECORDED) else {
-        return println!("SKIPPED (optional): the recorded day: there is no ../shared/loads");
-    };
-    // One copy serves 10,000 requests a minute, so the day needs from 2 to 22.
-    let loads: Vec<_> =
-        recorded.lines().map(|line| line.parse::<u64>().unwrap() * TARGET / 10_000).collect();
-    assert_no_oscillation("World Cup", &loads, 24);
+
+    // The copies that each hour needs: a quiet night, a slow rise, and two rushes.
+    let hours = [3, 2, 2, 2, 2, 2, 3, 4, 5, 6, 6, 7, 7, 8, 16, 18, 9, 8, 10, 20, 22, 11, 6, 4, 3];
+    let mut minutes = Vec::new();
+    for pair in hours.windows(2) {
+        minutes.extend(
+            (0..60).map(|minute| (pair[0] * (60 - minute) + pair[1] * minute) * TARGET / 60),
+        );
+    }
+    assert_no_oscillation("two rushes", &minutes, 5);
 }

@@ -161,9 +161,9 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
 fn real_projects_are_translated() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../shared/compose/files");
     let Ok(projects) = Path::new(folder).canonicalize().and_then(std::fs::read_dir) else {
-        return println!(
-            "SKIPPED (optional): real_projects_are_translated: there is no ../shared/compose/files"
-        );
+        // `cargo test` would hide a `println!`.
+        let note = b"SKIPPED (optional): real_projects_are_translated: there is no ../shared/compose/files\n";
+        return std::io::Write::write_all(&mut std::io::stderr(), note).unwrap();
     };
     let mut refused = Vec::new();
     for current_dir in projects.map(|project| project.unwrap().path()) {

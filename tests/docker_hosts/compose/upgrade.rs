@@ -1,0 +1,206 @@
+//! The hosts of a release, with tokens and a Compose project, are upgraded one by one.
+//!
+//! No container is replaced, neither by the upgrade nor by the next `up`. All that the release has stored keeps working: tokens,
+//! secrets, webhooks, the history, archives and backups, and the volumes of copies with their primary and their store.
+
+use serde_json::Value;
+
+use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
+use crate::harness::{last_release, program, released, releases};
+
+const SHOP: &str = r#"
+services:
+  web:
+    image: box:1
+    command: [sh, -c, "echo ${PAGE:-two} >/index.html; exec httpd -f -h /"]
+    stop_signal: SIGKILL
+    deploy: {replicas: COPIES}
+    healthcheck: {test: wget -qO- 127.0.0.1, interval: 30s, start_period: 2m, start_interval: 1s}
+    ports: ["8080:80"]
+  nightly: {image: "box:1", command: "true", x-cron: "0 3 1 1 *"}
+  db:
+    image: box:1
+    command: sleep 9999
+    stop_signal: SIGKILL
+    restart: unless-stopped
+    volumes: ["data:/data"]
+    secrets: [password]
+#backups    x-backup: {every: 1d}
+#copies  ring:
+#copies    {image: "box:1", command: httpd -f -h /own, stop_signal: SIGKILL, restart: always, deploy: {replicas: 2},
+#copies     volumes: ["own:/own"], x-store: true, x-primary: {test: test $$PORTOLAN_COPY_NAME = ring-2}}
+secrets: {password: {file: ./password}}
+volumes:
+  data: {}
+#copies  own: {x-per-copy: true}
+"#;
+const FILL_RING: &str = r#"compose exec -T --index 2 ring sh -c 'echo second >/own/index.html
+    { printf "PUT /v1/kv/a HTTP/1.0\r\nX-Consul-Token: $CONSUL_HTTP_TOKEN\r\nContent-Length: 4\r\n\r\nkept"; sleep 2; } | nc 127.0.0.1 8500'"#;
+const OWN_KEY: &str = r#"compose exec -T ring sh -c 'wget -qO- --header "X-Consul-Token: $CONSUL_HTTP_TOKEN" "127.0.0.1:8500/v1/kv/a?raw"'"#;
+const PAGE: &str = "compose exec -T db wget -qO- -T 2 http://web/";
+const TABLE: &str = "compose exec -T db cat /data/table";
+
+#[test]
+fn three_servers_of_the_last_release() {
+    upgrade::<3>(last_release(), 3);
+}
+
+#[test]
+fn the_data_of_42155b5() {
+    upgrade::<1>("42155b5", 1);
+}
+
+/// The second host keeps the backups.
+#[test]
+fn the_data_of_2b8c2bd() {
+    upgrade::<2>("2b8c2bd", 1);
+}
+
+mod before_release {
+    #[test]
+    fn three_servers_of_42155b5() {
+        super::upgrade::<3>("42155b5", 3);
+    }
+
+    #[test]
+    fn three_servers_of_2b8c2bd() {
+        super::upgrade::<3>("2b8c2bd", 3);
+    }
+}
+
+fn upgrade<const N: usize>(commit: &str, servers: usize) {
+    let Some(release) = released(commit) else { return };
+    let Some(hosts) = Hosts::boot_with([Engine::V28; N], NO_RESOLVER) else { return };
+    let all = hosts.all();
+
+    // Each host has a `/srv` of its own, and so its own version.
+    all[0].run(&format!("ln -sfn /srv/portolan '{}/bin/portolan'", hosts.folder().display()));
+    for host in all {
+        host.run(&format!("ln -s '{}' /srv/portolan", release.display()));
+    }
+    start_cluster(&all.each_ref(), servers);
+    let shop = Shop::create(all, commit);
+
+    for (step, host) in all.iter().rev().enumerate() {
+        let before = shop.containers();
+        host.run(&format!(
+            "ln -sfn '{}' /srv/portolan",
+            program().canonicalize().unwrap().display()
+        ));
+        host.stop_agent();
+        host.restart_agent();
+        wait_for_cluster(if servers == N { host } else { &all[0] }, N, servers);
+        shop.assert_kept(&before);
+
+        // An update works while versions differ.
+        if step == 0 && servers > 1 {
+            shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
+        }
+    }
+
+    let before = shop.containers();
+    shop.project.shell("compose up -d --wait");
+    shop.assert_kept(&before);
+    shop.restore();
+}
+
+/// The project, and what the release has made beside it.
+struct Shop<'a> {
+    project: Project<'a>,
+    hosts: &'a [Host],
+    token: String,
+    /// The id of the backup of `db`, if the release has backups.
+    backup: Option<String>,
+    has_copies: bool,
+}
+
+impl<'a> Shop<'a> {
+    fn create(hosts: &'a [Host], commit: &str) -> Self {
+        let is_since =
+            |first| releases().skip_while(|other| *other != first).any(|other| other == commit);
+        let has_backups = is_since("2b8c2bd");
+        let has_copies = is_since("f7467d0");
+        let mut file = SHOP.replace("COPIES", &hosts.len().to_string());
+        for (mark, is_offered) in [("#backups", has_backups), ("#copies", has_copies)] {
+            if is_offered {
+                file = file.replace(mark, "");
+            }
+        }
+
+        let project = Project::new(&hosts[0], "shop", &file);
+        project.write("password", "swordfish");
+        project.shell("PAGE=one compose up -d --wait; compose up -d --wait; compose exec -T db sh -c 'echo row >/data/table'");
+        if has_copies {
+            project.shell(FILL_RING);
+        }
+
+        project.shell(
+            r#"portolan kv put ready yes; portolan alert add http://127.0.0.1:9/hook; portolan secure -acl -yes
+               portolan acl policy create -name reader -rules 'key_prefix "ready" { policy = "read" }'
+               portolan volume backup shop_data /srv/data.tar"#,
+        );
+        let token: Value =
+            project.shell("portolan acl token create -policy-name reader -format json").json();
+        let backup = has_backups.then(|| {
+            project.shell("portolan backup now db");
+            project
+                .shell(r"portolan backup ls db >/srv/list; grep -oEm1 '\b[0-9a-f]{8}\b' /srv/list")
+                .stdout
+        });
+        project.shell("portolan snapshot save /srv/cluster.snap");
+
+        Self {
+            project,
+            hosts,
+            token: token["SecretID"].as_str().unwrap().to_owned(),
+            backup,
+            has_copies,
+        }
+    }
+
+    fn containers(&self) -> Vec<String> {
+        let list = "docker ps -q --filter label=com.docker.compose.project=shop | sort";
+        self.hosts.iter().map(|host| host.run(list).stdout).collect()
+    }
+
+    #[track_caller]
+    fn prints(&self, line: &str, text: &str) {
+        self.project.wait_for(&format!("{line} | grep -x {text}"), seconds(60));
+    }
+
+    fn assert_kept(&self, containers: &[String]) {
+        self.prints(PAGE, "two");
+        self.prints("compose exec -T db cat /run/secrets/password", "swordfish");
+        if self.has_copies {
+            self.prints("compose exec -T db wget -qO- -T 2 http://ring/", "second");
+            self.prints(OWN_KEY, "kept");
+        }
+        assert_eq!(self.containers(), containers);
+        assert!(self.project.shell("portolan alert ls").contains("127.0.0.1"));
+
+        let read = "curl -s -w ' %{http_code}' '127.0.0.1:8500/v1/kv/ready?raw'";
+        assert!(self.project.shell(read).stdout.ends_with(" 403"));
+        assert_eq!(
+            self.project.shell(&format!("{read} -H 'X-Consul-Token: {}'", self.token)).stdout,
+            "yes 200"
+        );
+    }
+
+    fn restore(&self) {
+        self.project.shell("compose rollback 1");
+        self.prints(PAGE, "one");
+
+        self.project.shell("compose exec -T db rm /data/table; portolan volume restore -replace shop_data /srv/data.tar");
+        self.prints(TABLE, "row");
+        if let Some(id) = &self.backup {
+            self.project.shell(&format!(
+                "compose exec -T db rm /data/table; portolan backup restore -yes db {id}"
+            ));
+            self.prints(TABLE, "row");
+        }
+
+        self.project.shell("portolan snapshot restore /srv/cluster.snap");
+        self.prints(PAGE, "two");
+    }
+}
