@@ -1,5 +1,5 @@
 //! `portolan compose` has each command and flag that the help of Docker Compose lists, except those that
-//! `docs/compose.md` names with a reason.
+//! `docs/compose-reference.md` names with a reason.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -34,9 +34,10 @@ fn listed(program: &[&Path], command: Option<&str>) -> (BTreeSet<String>, BTreeS
 
 /// The entries in the first column of the manual's table, such as `watch` and `up --menu`.
 fn documented() -> BTreeSet<String> {
-    let page =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/compose.md"))
-            .unwrap();
+    let page = std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/compose-reference.md"),
+    )
+    .unwrap();
     let section =
         page.split_once(HEADING).unwrap().1.lines().take_while(|line| !line.starts_with('#'));
     let cells = section.filter_map(|line| line.strip_prefix('|')?.split_once('|'));

@@ -67,7 +67,7 @@ fn the_table_of_compose_keys_is_current() {
     for (key, meaning) in deploy::KEYS {
         table.extend(["| `", key, "` | ", meaning, " |\n"]);
     }
-    is_current("compose.md", &table);
+    is_current("compose-reference.md", &table);
 }
 
 fn read(path: &str) -> String {

@@ -95,7 +95,8 @@ mod released {
 
     #[test]
     fn check() {
-        if releases().all(|commit| released(commit).is_some()) && has_programs(&["python3", "dig", "jq"])
+        if releases().all(|commit| released(commit).is_some())
+            && has_programs(&["python3", "dig", "jq"])
         {
             run("tests/released/check".as_ref(), &[], &[]);
         }
