@@ -116,13 +116,16 @@ async fn a_founder_with_an_empty_folder_starts_no_second_cluster() {
     assert_eq!(first.wait_for(&["status"], "portolan node approve h1").await, 2);
     assert_eq!(first.agent.logged("formed a new cluster").len(), 1);
 
+    first.wait_for(&["node", "rm", "h1"], "on another server").await;
+
     // The advice leads back to three servers.
     second.wait_for(&["node", "approve", "h1"], "lost its data folder").await;
     let (_, advice) = second.admin(&["node", "approve", "h1"]).await;
-    first.agent.kill().await;
     for id in advice.split([' ', ',', '.']).filter(|word| word.parse::<uuid::Uuid>().is_ok()) {
         second.run(&["node", "rm", id]).await;
     }
+    assert!(second.admin(&["status"]).await.1.contains("add a third"));
+    first.agent.kill().await;
     let again = Member::join("h1", &second.line().await, &[]).await;
     second.run(&["node", "promote", "h1"]).await;
     second.wait_for_hosts(&servers).await;

@@ -93,8 +93,9 @@ pub(super) fn found_only_once(config: &mut Config) {
     let is_empty = config.data_dir.as_deref().is_some_and(|dir| !identity::has_log(dir));
     if config.expect() == 1 && has_founded && is_empty {
         tracing::warn!(
-            "this host has founded a cluster, but its data folder is empty. It waits for the other servers. \
-             If there are none, \"portolan cluster create -no-start\" says how to start over"
+            "this host has founded a cluster, but its data folder is empty. So it founds no second one. \
+             Bring the folder back, or stop this agent and run \"portolan cluster join\" with the line of another \
+             server. Without one, \"portolan cluster create -no-start\" says how to start over"
         );
         config.bootstrap = false;
         config.bootstrap_expect = u32::try_from(FIRST_SERVERS).expect("the number is small");

@@ -153,6 +153,11 @@ impl Report {
                 [only] => Cause::OneVoter { name: (*only).to_owned() },
                 _ => Cause::TwoVoters,
             }));
+        } else if self.servers().count() > 2
+            && self.conditions.as_ref().is_ok_and(|all| all.servers.len() == 2)
+        {
+            // A removed server stays in gossip for a while.
+            problems.push(warning(Cause::TwoVoters));
         }
         let others = self.of_networks.iter().chain(self.of_projects.iter().flatten()).cloned();
         problems.extend(self.problems_of_hosts().chain(others).map(critical));

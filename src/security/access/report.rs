@@ -21,7 +21,8 @@ pub enum Problem {
     /// The host has joined without the join secret.
     #[error(
         "this host has joined without the join secret, and gets no networks until \"portolan node \
-         approve {0}\" is run on a server"
+         approve {0}\" is run on a server. If it was a server and has lost its data folder, stop it, \
+         run \"portolan node rm {0}\" on another server, and let it join again"
     )]
     Waiting(String),
     /// The servers give it no identity.

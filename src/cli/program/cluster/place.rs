@@ -126,9 +126,10 @@ impl Place {
             } else {
                 "Services that were registered over HTTP have to be registered again."
             };
+            let stop = if self.no_start { "stop the agent, " } else { "" };
             bail!(
                 "This host is set up for a cluster already, with the key and the address in {}. To start \
-                 over, run this and then repeat the command:\n\n  {}\n\n\
+                 over, {stop}run this and then repeat the command:\n\n  {}\n\n\
                  {lost} Containers register again; those on networks need a restart.",
                 file.display(),
                 self.start_over(&data.unwrap_or_default()),

@@ -272,6 +272,11 @@ impl Replica {
     async fn find(&self, host: &str) -> Result<NodeReport> {
         let NodesReport { stage, mut nodes, .. } = self.nodes().await;
         if stage == Stage::Open {
+            if !self.inner.raft.is_bootstrapped() {
+                let why =
+                    "this server has none of the cluster's data; run the command on another server";
+                return Err(ManageError::Refused(why.to_owned()));
+            }
             return Err(ManageError::NotSecure);
         }
         nodes.retain(|node| node.id == host || node.name.eq_ignore_ascii_case(host));
@@ -283,7 +288,7 @@ impl Replica {
             let ids: Vec<_> = nodes.iter().map(|node| node.id.as_str()).collect();
             let ids = ids.join(", ");
             return Err(ManageError::Refused(format!(
-                "{host} is ambiguous; name one of {ids}. If this host has lost its data folder, remove all of them \
+                "{host} is ambiguous; name one of {ids}. If this host has lost its data folder, stop it, remove each id \
                  with \"portolan node rm\", and let it join again"
             )));
         }
