@@ -36,7 +36,7 @@ pub struct Host {
     pub platform_version: String,
     /// The version of the kernel.
     pub kernel: String,
-    /// The content of `/etc/machine-id`.
+    /// The content of `/etc/machine-id`, or else the id of this boot.
     pub id: String,
     /// The errors of the files that could not be read.
     pub errors: Vec<String>,
@@ -104,7 +104,11 @@ pub fn host(data: &Path) -> Host {
         platform_family: word("ID_LIKE"),
         platform_version: word("VERSION_ID"),
         kernel: text("/proc/sys/kernel/osrelease").trim().to_owned(),
-        id: text("/etc/machine-id").trim().to_owned(),
+        // A system without systemd, such as a container, may lack the first file.
+        id: std::fs::read_to_string("/etc/machine-id")
+            .unwrap_or_else(|_| text("/proc/sys/kernel/random/boot_id"))
+            .trim()
+            .to_owned(),
         ..Host::default()
     };
     match rustix::fs::statvfs(data) {
