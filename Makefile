@@ -2,6 +2,11 @@
 
 CARGO ?= cargo
 SHELL := /bin/bash
+BUILT := $(or $(CARGO_TARGET_DIR),target)
+# With this variable, `cd` would print its folder into the output of scripts.
+unexport CDPATH
+# Only the command line chooses a row. Some shells export the name of the machine under this name.
+NAME =
 
 .PHONY: help run test test-hosts test-release lint long build client package image release docs site demo setup
 
@@ -12,7 +17,7 @@ help: ## these lines
 run: setup ## one server with temporary data on loopback: HTTP 8500, DNS 8600
 	@.ci/dependencies restore
 	.ci/progress $(CARGO) build --locked --workspace --bin portolan --examples
-	target/debug/portolan agent --dev
+	"$(BUILT)/debug/portolan" agent --dev
 
 test: setup ## functions, the simulation, processes and real clients: FILTER
 	.ci/test
@@ -34,13 +39,13 @@ build: setup ## the optimized program, target/release/portolan
 
 client: ## the program for laptops, without the server: target/client/portolan
 	$(CARGO) build --locked --profile client -p portolan-cli-client
-	cd "$${CARGO_TARGET_DIR:-target}/client" && install portolan-client portolan
+	cd "$(BUILT)/client" && install portolan-client portolan
 
 package: build ## Debian packages in target/package
-	.ci/package
+	.ci/package "$(BUILT)/release/portolan"
 
 image: build ## a container image for `docker load`, in target/package
-	.ci/image
+	.ci/image "$(BUILT)/release/portolan"
 
 release: setup ## deb, rpm and tar for amd64 and arm64, optimized as a whole, in target/dist: PROFILE
 	.ci/release
@@ -52,7 +57,7 @@ site: ## the manual with search and checked links, in target/site
 	.ci/site
 
 demo: build ## three nodes, containers with checks, a leader killed, DNS before and after
-	.ci/demo target/release/portolan
+	.ci/demo "$(BUILT)/release/portolan"
 
 # Checks for the compilers, and puts RocksDB into the cache.
 setup:
@@ -60,4 +65,9 @@ setup:
 
 # `make power` is short for `make long NAME=power`.
 .DEFAULT:
+	@tests/long $@
+
+# This row has the name of a folder.
+.PHONY: jepsen
+jepsen:
 	@tests/long $@

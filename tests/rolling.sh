@@ -60,7 +60,7 @@ is_healthy() { # Succeeds if all servers run, and each reports that all are heal
     for name in $(servers); do
         local api peers
         api=http://$(address "$name"):8500
-        curl -sf --max-time 5 "$api/v1/operator/autopilot/health" >/dev/null || return 1
+        curl -sf --noproxy '*' --max-time 5 "$api/v1/operator/autopilot/health" >/dev/null || return 1
         peers=$("$program" operator raft list-peers -http-addr="$api" 2>/dev/null) || return 1
         [ "$(grep -cw true <<<"$peers")" = "$count" ] || return 1
         [ "$(wc -l <<<"$peers")" = $((count + 1)) ] || return 1

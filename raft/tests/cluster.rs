@@ -119,7 +119,7 @@ async fn a_whole_cluster_restarts_with_new_addresses() {
 /// A node waits nine heartbeats for a leader, and its first election is due after at most seven.
 #[tokio::test]
 async fn the_wait_before_the_first_vote_ends_when_all_voters_have_answered() {
-    const HEARTBEAT: Duration = Duration::from_mins(2);
+    const HEARTBEAT: Duration = Duration::from_secs(100);
     let mut cluster = Cluster::new(3, |_| {}).await;
     cluster.put("a", "1").await;
     for id in 1..=3 {

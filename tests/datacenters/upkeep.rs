@@ -51,7 +51,7 @@ async fn users_learn_why_tokens_hide_a_name_and_the_advice_works() {
 
 #[tokio::test]
 async fn a_rebuilt_datacenter_has_its_name_and_its_link_but_not_its_lost_server() {
-    if is_consul() {
+    if is_consul() || !crate::harness::has_programs(&["restic"]) {
         return;
     }
     let (mut east, west) = linked().await;

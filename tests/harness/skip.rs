@@ -18,7 +18,7 @@ pub(crate) fn has_programs(names: &[&str]) -> bool {
     let exists = |name: &str| std::env::split_paths(&path).any(|folder| folder.join(name).exists());
     let Some(missing) = names.iter().find(|name| !exists(name)) else { return true };
 
-    let why = format!("there is no {missing}, which `make test` brings along");
+    let why = format!("there is no {missing} in PATH");
     skip(std::thread::current().name().unwrap_or("a test"), &why);
     false
 }

@@ -5,7 +5,7 @@ use std::fs;
 use super::cluster::three;
 use super::files::{LIMIT, count_keys, find, flip, newest_segment, wait_for, write_keys};
 use crate::failpoints::send_command;
-use crate::harness::{Agent, released, setting, until};
+use crate::harness::{Agent, Role, free_address, released, setting, until};
 
 /// Leaves all three stopped, and five new writes only on the first.
 async fn damage_one_of_two_copies(servers: [&mut Agent; 3], name: &str) {
@@ -14,6 +14,15 @@ async fn damage_one_of_two_copies(servers: [&mut Agent; 3], name: &str) {
     write_keys(whole, name, 5).await;
     tokio::join!(whole.kill(), damaged.kill());
     flip(&newest_segment(&damaged.data_dir()), &format!("paid/{name}1"));
+}
+
+/// Waits until the server has heard the lagging one, and denies it the vote.
+async fn wait_for_doubt(damaged: &Agent) {
+    let doubts = || async {
+        let metrics = damaged.http().try_get("/metrics").await.ok()?;
+        metrics.text().contains("state=\"waiting\"").then_some(())
+    };
+    until("the server waits for the whole one", LIMIT, doubts).await;
 }
 
 /// Only the program of the tests has failpoints.
@@ -37,7 +46,7 @@ async fn a_crash_at_any_step_of_a_repair_forgets_no_loss() {
         damaged = damaged.with_variable("FAILPOINTS", format!("{}=off", point.name));
         damaged.start();
         lagging.start();
-        wait_for(&lagging, &["status"], "accept-loss").await;
+        wait_for_doubt(&damaged).await;
         whole.start();
         assert_eq!(
             [count_keys(&damaged).await, count_keys(&lagging).await],
@@ -54,7 +63,7 @@ async fn a_downgrade_forgets_no_loss() {
     damage_one_of_two_copies([&mut whole, &mut damaged, &mut lagging], "a").await;
     damaged.start();
     lagging.start();
-    wait_for(&lagging, &["status"], "accept-loss").await;
+    wait_for_doubt(&damaged).await;
 
     damaged.kill().await;
     damaged = damaged.with_program(release);
@@ -74,15 +83,18 @@ async fn the_receiver_refuses_a_bad_snapshot_and_gets_another() {
     }
     let often =
         r#"raft_snapshot_threshold = 40 raft_snapshot_interval = "1s" raft_trailing_logs = 1"#;
-    let [leader, other, mut late] = three(&[often]).await;
-    late.kill().await;
+    let role = Role::Server { expect: 1, join: Vec::new() };
+    let mut leader = Agent::new("leader", free_address(), &role, &[often]);
+    leader.start();
     write_keys(&leader, "a", 40).await;
-    for server in [&leader, &other] {
-        until("there is a snapshot", LIMIT, || async { server.logged("snapshot taken").pop() })
-            .await;
-    }
+    until("there is a snapshot", LIMIT, || async { leader.logged("snapshot taken").pop() }).await;
+    // The log is purged before this write is answered.
+    write_keys(&leader, "a", 2).await;
 
-    late = late.with_failpoints().with_variable("FAILPOINTS", format!("{POINT}=pause"));
+    let role = Role::Joining { join: vec![leader.address()] };
+    let mut late = Agent::new("late", free_address(), &role, &[])
+        .with_failpoints()
+        .with_variable("FAILPOINTS", format!("{POINT}=pause"));
     late.start();
     let arrived = || async {
         let file = find(&late.data_dir().join("raft/snapshots"), "OPTIONS")?;

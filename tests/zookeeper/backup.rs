@@ -58,7 +58,7 @@ async fn only_a_full_backup_has_and_replaces_the_tree() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_cluster_that_is_rebuilt_from_its_backup_has_the_tree() -> anyhow::Result<()> {
-    if is_consul() {
+    if is_consul() || !crate::harness::has_programs(&["restic"]) {
         return Ok(());
     }
     let options = [ZOOKEEPER_PORT, "zookeeper { allow_anonymous = true }"];

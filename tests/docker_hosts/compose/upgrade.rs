@@ -39,6 +39,7 @@ const FILL_RING: &str = r#"compose exec -T --index 2 ring sh -c 'echo second >/o
     { printf "PUT /v1/kv/a HTTP/1.0\r\nX-Consul-Token: $CONSUL_HTTP_TOKEN\r\nContent-Length: 4\r\n\r\nkept"; sleep 2; } | nc 127.0.0.1 8500'"#;
 const OWN_KEY: &str = r#"compose exec -T ring sh -c 'wget -qO- --header "X-Consul-Token: $CONSUL_HTTP_TOKEN" "127.0.0.1:8500/v1/kv/a?raw"'"#;
 const PAGE: &str = "compose exec -T db wget -qO- -T 2 http://web/";
+const WEBHOOKS: &str = "portolan alert ls | cut -d' ' -f1";
 const TABLE: &str = "compose exec -T db cat /data/table";
 
 #[test]
@@ -110,6 +111,7 @@ struct Shop<'a> {
     project: Project<'a>,
     hosts: &'a [Host],
     token: String,
+    webhooks: String,
     /// The id of the backup of `db`, if the release has backups.
     backup: Option<String>,
     has_copies: bool,
@@ -151,6 +153,7 @@ impl<'a> Shop<'a> {
         project.shell("portolan snapshot save /srv/cluster.snap");
 
         Self {
+            webhooks: project.shell(WEBHOOKS).stdout,
             project,
             hosts,
             token: token["SecretID"].as_str().unwrap().to_owned(),
@@ -177,7 +180,7 @@ impl<'a> Shop<'a> {
             self.prints(OWN_KEY, "kept");
         }
         assert_eq!(self.containers(), containers);
-        assert!(self.project.shell("portolan alert ls").contains("127.0.0.1"));
+        assert_eq!(self.project.shell(WEBHOOKS).stdout, self.webhooks);
 
         let read = "curl -s -w ' %{http_code}' '127.0.0.1:8500/v1/kv/ready?raw'";
         assert!(self.project.shell(read).stdout.ends_with(" 403"));

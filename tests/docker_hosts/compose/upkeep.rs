@@ -116,7 +116,6 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
         "{events}"
     );
 
-    drop(load);
     super::failover::down_removes_a_network_whose_last_user_has_just_died(all);
 }
 

@@ -27,7 +27,7 @@ async fn kubernetes_works_although_the_leader_is_killed() {
         .iter()
         .map(|server| format!("*{}:*) kill -9 {}; exit;;", server.address(), server.pid()));
     let between = format!(
-        "for _ in $(seq 100); do case $(curl -s {}/v1/status/leader) in {} esac; sleep 0.3; done; exit 1",
+        "for _ in $(seq 100); do case $(curl -s --noproxy '*' {}/v1/status/leader) in {} esac; sleep 0.3; done; exit 1",
         cluster.servers[0].http().address(),
         kills.collect::<Vec<_>>().join(" ")
     );

@@ -181,8 +181,8 @@ fn parse_cpus(text: &str) -> Result<u64, &'static str> {
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
     // Unlike a Compose file, this flag also takes `4Gi`, as Kubernetes writes it.
-    let text = text.replace(' ', "");
-    units::size::parse(text.strip_suffix(['i', 'I']).unwrap_or(&text))
+    let text = text.trim();
+    units::size::parse(text.strip_suffix(['i', 'I']).unwrap_or(text))
         .ok_or("write a size, such as 512m or 4g")
 }
 
@@ -269,7 +269,7 @@ mod tests {
             ["2", "1.5", ".25", "0", "", "-1", "1e3", "0.0001"].map(|text| parse_cpus(text).ok());
         assert_eq!(cpus, [Some(2000), Some(1500), Some(250), Some(0), None, None, None, None]);
         let sizes =
-            ["0", "512m", "1.5G", "2Gi", "1 kb", "g", "4x"].map(|text| parse_size(text).ok());
+            ["0", "512m", "1.5G", "2Gi", "1 kb", "1 5g", "4x"].map(|text| parse_size(text).ok());
         assert_eq!(
             sizes,
             [Some(0), Some(512 << 20), Some(3 << 29), Some(2 << 30), Some(1024), None, None]

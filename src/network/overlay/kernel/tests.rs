@@ -544,5 +544,5 @@ async fn ten_thousand_entries_are_repaired() {
 /// Names the running test as skipped. `cargo test` would hide a `println!`.
 pub(super) fn skip(why: &str) {
     let line = format!("SKIPPED: {}: {why}\n", std::thread::current().name().unwrap_or("a test"));
-    std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
+    io::Write::write_all(&mut io::stderr(), line.as_bytes()).unwrap();
 }
