@@ -204,7 +204,10 @@ impl SnapshotStore {
                     content.snapshot = content.snapshot.max(built.position.applied);
                     content.state = content.state.max(built.position.applied);
                 });
-                noted.inspect_err(|_| built.retire()).map_err(|error| Fault(error.to_string()))?;
+                // A failed write may have reached the disk all the same, so the snapshot must stay.
+                if let Err(error) = noted {
+                    tracing::warn!(%error, "could not write the superblock");
+                }
             }
             Ok::<_, Fault>(built)
         });

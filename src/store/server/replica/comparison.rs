@@ -114,11 +114,11 @@ impl Inner {
 
         let Verdict { same, odd, disagreeing } = &round.verdict;
         for server in self.names_of(odd) {
-            found.push(DataFinding {
-                server,
-                file: "state".to_owned(),
-                kind: FindingKind::Healing { what: ODD.to_owned() },
-            });
+            // A regular comparison may have rejected this server a moment ago.
+            let kind = FindingKind::Healing { what: ODD.to_owned() };
+            if !found.iter().any(|known| known.server == server && known.kind == kind) {
+                found.push(DataFinding { server, file: "state".to_owned(), kind });
+            }
         }
         found.extend(
             (!disagreeing.is_empty())
