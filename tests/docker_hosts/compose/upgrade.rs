@@ -39,7 +39,8 @@ const FILL_RING: &str = r#"compose exec -T --index 2 ring sh -c 'echo second >/o
     { printf "PUT /v1/kv/a HTTP/1.0\r\nX-Consul-Token: $CONSUL_HTTP_TOKEN\r\nContent-Length: 4\r\n\r\nkept"; sleep 2; } | nc 127.0.0.1 8500'"#;
 const OWN_KEY: &str = r#"compose exec -T ring sh -c 'wget -qO- --header "X-Consul-Token: $CONSUL_HTTP_TOKEN" "127.0.0.1:8500/v1/kv/a?raw"'"#;
 const PAGE: &str = "compose exec -T db wget -qO- -T 2 http://web/";
-const WEBHOOKS: &str = "portolan alert ls | cut -d' ' -f1";
+/// The heading and the only webhook. Alerts may follow them.
+const WEBHOOKS: &str = "portolan alert ls | cut -d' ' -f1 | sed -n 1,2p";
 const TABLE: &str = "compose exec -T db cat /data/table";
 
 #[test]

@@ -85,3 +85,15 @@ fn a_bare_majority_elects_a_leader_in_time() {
     let outcome = run_seed(1641);
     assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
 }
+
+#[test]
+fn rare_coincidences_pass() {
+    for (seed, what) in [
+        (757, "an odd replica is reported once, although two comparisons find it"),
+        (1957, "a snapshot stays, although the write of the superblock fails"),
+        (2254, "a container that crashes during its restart is started"),
+    ] {
+        let outcome = run_seed(seed);
+        assert!(outcome.contains(r#""wrong":[]"#), "{what}: {outcome}");
+    }
+}

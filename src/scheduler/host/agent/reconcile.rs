@@ -219,8 +219,8 @@ impl<R: Runtime> Reconciler<R> {
             let (key, containers) = (Key::new(project, name), containers.as_slice());
             let rollout_status = self.check_rollout(&key, instance, containers);
             let is_unproven = rollout_status.as_ref().is_some_and(|(_, status)| !status.works());
-            let notes = Notes { was_fenced: self.work.was_fenced(&key), is_unproven };
-            let step = next_step(Some(instance), containers, notes);
+            let owes_start = self.work.owes_start(&key, instance, containers);
+            let step = next_step(Some(instance), containers, Notes { owes_start, is_unproven });
             // A replacement that has failed is as far as it will get.
             let has_failed = matches!(rollout_status, Some((_, RolloutStatus::Failed(_))));
             let step = step.filter(|step| !(has_failed && *step == Step::Wait));

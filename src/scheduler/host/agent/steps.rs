@@ -56,8 +56,8 @@ pub(super) fn split_spares<'a>(
 /// What the host knows of a container, and the engine doesn't.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Notes {
-    /// Whether this host has stopped it for lack of a lease.
-    pub was_fenced: bool,
+    /// Whether this host has stopped it for lack of a lease, or for a restart.
+    pub owes_start: bool,
     /// Whether its rollout check has not yet shown that it works.
     pub is_unproven: bool,
 }
@@ -66,7 +66,7 @@ pub(super) struct Notes {
 pub(super) fn next_step(
     instance: Option<&Instance>,
     containers: &[&Container],
-    Notes { was_fenced, is_unproven }: Notes,
+    Notes { owes_start, is_unproven }: Notes,
 ) -> Option<Step> {
     let Some(instance) = instance else {
         return containers.first().map(|container| remove(container, false));
@@ -99,7 +99,7 @@ pub(super) fn next_step(
                 let is_served =
                     others.clone().any(|container| container.report.phase == Phase::Running);
                 if current.has_temporary_name && is_unproven && is_served {
-                    return start(instance, current, was_fenced).or(Some(Step::Wait));
+                    return start(instance, current, owes_start).or(Some(Step::Wait));
                 }
             }
             // The replacement exists and has the volumes, so nothing is lost with the old one.
@@ -109,7 +109,7 @@ pub(super) fn next_step(
             if current.has_temporary_name {
                 return Some(Step::Rename(current.report.id.clone()));
             }
-            start(instance, current, was_fenced).filter(|_| instance.wanted == Wanted::Run)
+            start(instance, current, owes_start).filter(|_| instance.wanted == Wanted::Run)
         }
     }
 }
@@ -131,7 +131,7 @@ fn create(outdated: &[&Container]) -> Step {
     }
 }
 
-fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option<Step> {
+fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option<Step> {
     let (report, id) = (&container.report, || container.report.id.clone());
     let is_stale = instance.options.restart_if_started_at.as_ref() == Some(&report.started_at);
     if report.phase.is_alive() {
@@ -140,7 +140,7 @@ fn start(instance: &Instance, container: &Container, was_fenced: bool) -> Option
     if instance.run.is_some() && report.phase != Phase::Created {
         return None;
     }
-    if report.phase == Phase::Created || is_stale || container.was_interrupted || was_fenced {
+    if report.phase == Phase::Created || is_stale || container.was_interrupted || owes_start {
         return Some(Step::Start(id()));
     }
     let restarts = match instance.spec.restart {
@@ -240,7 +240,7 @@ mod tests {
             ),
         ] {
             let all: Vec<_> = containers.split_whitespace().map(container).collect();
-            let notes = Notes { was_fenced: false, is_unproven: instance.rollout.check.is_some() };
+            let notes = Notes { owes_start: false, is_unproven: instance.rollout.check.is_some() };
             let step = next_step(Some(instance), &all.iter().collect::<Vec<_>>(), notes);
             assert_eq!(format!("{step:?}"), expected, "{containers}");
         }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::rollout_check::RolloutChecker;
-use super::steps::Step;
+use super::steps::{Step, current};
 use crate::runtime::{Container, Creation, Runtime, RuntimeError};
 
 /// Maximum number of containers that are created or started at the same time.
@@ -64,6 +64,8 @@ struct Memory {
     error: Option<RuntimeError>,
     retry_at: Option<Instant>,
     was_fenced: bool,
+    /// The container that this order has stopped, until a start is tried.
+    stopped: Option<String>,
     checker: RolloutChecker,
     /// How often a singleton was revived in a row, and when last.
     revived: Option<(u32, Instant)>,
@@ -116,6 +118,7 @@ impl<R: Runtime> Work<R> {
         memory.is_seen = true;
         if std::mem::replace(&mut memory.order, order) != order {
             (memory.failures, memory.error, memory.retry_at) = (0, None, None);
+            memory.stopped = None;
         }
         !memory.is_busy && memory.retry_at.is_none_or(|at| at <= time::now())
     }
@@ -131,6 +134,20 @@ impl<R: Runtime> Work<R> {
 
     pub(super) fn was_fenced(&self, key: &Key) -> bool {
         self.memory.get(key).is_some_and(|memory| memory.was_fenced)
+    }
+
+    /// Whether this host has stopped the container for lack of a lease or for a restart. The time of its last start
+    /// doesn't always show the latter, because the Engine may have restarted it just before the stop.
+    pub(super) fn owes_start(
+        &self,
+        key: &Key,
+        instance: &Instance,
+        containers: &[&Container],
+    ) -> bool {
+        let stopped = self.memory.get(key).and_then(|memory| memory.stopped.as_ref());
+        let is_stopped = current(instance, containers)
+            .is_some_and(|container| stopped == Some(&container.report.id));
+        self.was_fenced(key) || (is_stopped && instance.options.restart_if_started_at.is_some())
     }
 
     pub(super) fn checker(&mut self, key: &Key) -> &mut RolloutChecker {
@@ -343,6 +360,9 @@ impl Memory {
         if std::mem::take(&mut self.is_aside) {
             return;
         }
+        if self.is_starting {
+            self.stopped = None;
+        }
         match result {
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
@@ -367,6 +387,7 @@ impl Memory {
                 (self.revived, self.retry_at) =
                     (Some((count, time::now())), Some(time::now() + pause(count)));
             }
+            Ok(Done::Step(Step::Stop(id))) => self.stopped = Some(id),
             Ok(Done::Step(_)) => {}
             Ok(Done::TookOver(containers)) => self.foreign = Some(containers),
             Ok(Done::Deleted(names)) => self.deleted_volumes = names,
