@@ -7,6 +7,8 @@ BUILT := $(or $(CARGO_TARGET_DIR),target)
 unexport CDPATH
 # Only the command line chooses a row. Some shells export the name of the machine under this name.
 NAME =
+# A `$` in a filter belongs to its regular expression.
+export override FILTER := $(value FILTER)
 
 .PHONY: help run test test-hosts test-release lint long build client package image release docs site demo setup
 
