@@ -103,7 +103,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         number: "B11",
         description: "a publication wakes only eight subscriptions and silently drops the rest (the hub has no queues that could overflow)",
-        files: "src/store/server/watch/hub.rs",
+        files: "src/store/watch/hub.rs",
         symptom: "no wake-up after a change",
         expected: &[Layer::Processes, Layer::Unit],
     },

@@ -8,7 +8,7 @@ extern crate support;
 
 pub mod replica;
 pub mod store;
-pub mod watch;
 
 pub use raft::LOG_SYNCS;
 pub use raft::failpoint::POINTS as RAFT_FAILPOINTS;
+pub use watch;

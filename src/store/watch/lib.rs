@@ -10,7 +10,7 @@
 //! still correct, so changes of other topics cost them nothing. The store is updated before the hub
 //! is notified, and both happen before the writing client gets its reply.
 //!
-//! This module does not know why a task waits. Start with [`Hub`].
+//! This crate does not know why a task waits. Start with [`Hub`].
 
 mod hub;
 
