@@ -84,7 +84,7 @@ pub(crate) const PROPOSE_PAUSE: Duration = Duration::from_millis(5);
 /// The approximate time by which a leader delays a new commit index. If new entries come during
 /// this time, one request carries the entries and the commit index, so a busy leader sends half as
 /// many requests. There is no delay when a read barrier on another node needs the commit index, or
-/// when no proposal waits for its reply.
+/// when no further proposal is expected. One is expected if the last came within this time of a reply.
 pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// Maximum memory for all pending proposals together, in KiB. The value is the number of permits of

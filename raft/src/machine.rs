@@ -5,15 +5,19 @@
 //! becomes one command to the thread of the [`StateMachine`]. A [`Position`] goes with the batch:
 //! the state machine stores the position together with its state, so that a restarted node
 //! continues with the next entry.
+//!
+//! The way to that thread and back costs several times as much as a small write. So the adapter
+//! applies a batch itself if the state machine says that it is quick.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use parking_lot::Mutex;
 use support::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -53,8 +57,8 @@ pub type CheckpointJob = Box<dyn FnOnce(&Path) -> Result<Bytes, Fault> + Send>;
 /// Reads the files of a running state machine as its next start would.
 pub type ReadBackJob = Box<dyn FnOnce(&Throttle) -> Result<(), ReadError> + Send>;
 
-/// The replicated state machine. It has a thread of its own, on which its methods are called one at
-/// a time.
+/// The replicated state machine. Its methods are called one at a time, on a thread of its own unless
+/// [`StateMachine::is_quick`] allows another.
 pub trait StateMachine: Send + 'static {
     /// The `position` that [`StateMachine::apply`] or [`StateMachine::restore`] stored last; `None`
     /// on a new disk. After a crash, this position may be older than the last applied entry. The
@@ -69,6 +73,12 @@ pub trait StateMachine: Send + 'static {
     ///
     /// A [`Fault`] stops the node; no proposal of the batch gets a reply.
     fn apply(&mut self, entries: Vec<Entry>, position: Bytes) -> Result<Vec<Bytes>, Fault>;
+
+    /// Whether [`StateMachine::apply`] would take only microseconds for these entries, and wait for
+    /// nothing. They are then applied on the runtime of the node, which also sends the heartbeats.
+    fn is_quick(&self, _entries: &[Entry]) -> bool {
+        false
+    }
 
     /// Returns a job that writes a consistent checkpoint of the current state. The job runs on
     /// another thread while `apply` goes on.
@@ -122,6 +132,8 @@ enum Command {
 #[derive(Clone)]
 pub(crate) struct Machine {
     commands: mpsc::Sender<Command>,
+    /// The thread owns the state machine, so that its files are closed when the thread ends.
+    shared: Weak<Mutex<dyn StateMachine>>,
     fault: watch::Sender<Option<String>>,
 }
 
@@ -133,8 +145,10 @@ impl Machine {
         fault: watch::Sender<Option<String>>,
     ) -> Result<Machine, Fault> {
         let (commands, queue) = mpsc::channel(MACHINE_QUEUE);
+        let machine: Arc<Mutex<dyn StateMachine>> = Arc::new(Mutex::new(machine));
+        let shared = Arc::downgrade(&machine);
         tasks.spawn_thread("raft-apply", run(machine, queue)).map_err(|e| Fault(e.to_string()))?;
-        Ok(Machine { commands, fault })
+        Ok(Machine { commands, shared, fault })
     }
 
     pub(crate) async fn stop(&self) {
@@ -144,6 +158,17 @@ impl Machine {
 
     pub(crate) async fn read_back(&self) -> io::Result<ReadBackJob> {
         self.ask(|reply| Command::ReadBack { reply }).await
+    }
+
+    /// Applies a batch here if that is quick, and else on the thread.
+    async fn apply(&self, entries: Vec<Entry>, position: Bytes) -> io::Result<Vec<Bytes>> {
+        if let Some(shared) = self.shared.upgrade()
+            && let Some(mut machine) = shared.try_lock()
+            && machine.is_quick(&entries)
+        {
+            return machine.apply(entries, position).map_err(|fault| self.fail(&fault));
+        }
+        self.ask(|reply| Command::Apply { entries, position, reply }).await
     }
 
     /// Sends a command to the thread and waits for the result.
@@ -166,8 +191,9 @@ impl Machine {
 }
 
 /// Carries out the commands of the queue, one at a time.
-async fn run(mut machine: impl StateMachine, mut queue: mpsc::Receiver<Command>) {
+async fn run(shared: Arc<Mutex<dyn StateMachine>>, mut queue: mpsc::Receiver<Command>) {
     while let Some(command) = queue.recv().await {
+        let mut machine = shared.lock();
         let delivered = match command {
             Command::Apply { entries, position, reply } => {
                 reply.send(machine.apply(entries, position)).is_ok()
@@ -241,7 +267,7 @@ impl Adapter {
         let last = batch.last.or(self.position.applied.map(types::log_id));
         let (position, entries) = (self.advance(last, batch.membership), batch.entries);
         let count = entries.len();
-        let replies = self.machine.ask(|reply| Command::Apply { entries, position, reply }).await?;
+        let replies = self.machine.apply(entries, position).await?;
         failpoint!("apply.batch.after");
         assert_eq!(replies.len(), count, "the machine gives one reply for each entry");
         self.publish_progress();

@@ -3,6 +3,9 @@
 //! A batch costs one sync of the log and one request to each follower, no matter how many proposals
 //! the batch has. So while one batch is being replicated, new proposals are collected for a few
 //! milliseconds and then sent together.
+//!
+//! A client that writes in a loop gets batches of one. Its next proposal then takes the commit index
+//! to the followers, which halves the requests to them.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -14,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::error::ProposeError;
-use crate::limits::{LEADER_RETRY, PROPOSE_BATCH, PROPOSE_BATCHES, PROPOSE_PAUSE};
+use crate::limits::{COMMIT_DELAY, LEADER_RETRY, PROPOSE_BATCH, PROPOSE_BATCHES, PROPOSE_PAUSE};
 use crate::liveness::Contacts;
 use crate::options::NodeId;
 use crate::peer::Peers;
@@ -36,6 +39,8 @@ pub(crate) async fn run(
     let mut under_way = FuturesUnordered::new();
     let mut batch = Vec::new();
     let mut pause_until = Instant::now();
+    let mut last_ended: Option<Instant> = None;
+    let mut is_series = false;
     loop {
         if !under_way.is_empty() {
             // Let other tasks run first, so that proposals that they are about to make get into
@@ -52,11 +57,13 @@ pub(crate) async fn run(
         tokio::select! {
             biased;
             Some(last) = under_way.next(), if busy => {
-                // If no proposal is waiting, no request with entries will carry the commit index to
-                // the followers.
-                if under_way.is_empty() && queue.is_empty() {
+                // Unless a proposal is waiting or expected, no request with entries will carry the
+                // commit index to the followers.
+                let is_awaited = peers.take_commit_demand();
+                if under_way.is_empty() && queue.is_empty() && (is_awaited || !is_series) {
                     peers.send_commit_now(last);
                 }
+                last_ended = Some(Instant::now());
             }
             taken = queue.recv_many(&mut batch, PROPOSE_BATCH), if room && !pauses => {
                 if taken == 0 {
@@ -67,6 +74,7 @@ pub(crate) async fn run(
                     continue;
                 }
                 pause_until = Instant::now() + PROPOSE_PAUSE;
+                is_series = last_ended.is_some_and(|ended| ended.elapsed() < COMMIT_DELAY);
                 // `FuturesUnordered` first polls futures in the order of pushing, so the batches
                 // stay in order.
                 under_way.push(submit(core.clone(), std::mem::take(&mut batch)));

@@ -115,8 +115,7 @@ async fn a_whole_cluster_restarts_with_new_addresses() {
     cluster.stop_all().await;
 }
 
-/// Its host refuses connections, so nobody waits for its silence, however long that would be.
-/// A node waits nine heartbeats for a leader, and its first election is due after at most seven.
+/// Otherwise a node would wait nine heartbeats for a leader, and pause for at least two before an election.
 #[tokio::test]
 async fn the_wait_before_the_first_vote_ends_when_all_voters_have_answered() {
     const HEARTBEAT: Duration = Duration::from_secs(100);
@@ -134,7 +133,7 @@ async fn the_wait_before_the_first_vote_ends_when_all_voters_have_answered() {
     }
 
     // The clock moves in small steps, between which messages travel in real time.
-    for _ in 0..80 {
+    for _ in 0..18 {
         if timeout(Duration::from_millis(200), cluster.leader()).await.is_ok() {
             break;
         }
@@ -146,6 +145,7 @@ async fn the_wait_before_the_first_vote_ends_when_all_voters_have_answered() {
     cluster.stop_all().await;
 }
 
+/// Its host refuses connections, so nobody waits for its silence, however long that would be.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_process_has_ended_is_replaced_at_once() {
     let patient =
@@ -625,5 +625,47 @@ async fn an_agent_of_another_cluster_is_refused() {
     assert!(refused.to_string().contains("\"test\", not \"other\""), "{refused}");
     let mistaken = agent("test").call(2, &address, Bytes::new(), TIMEOUT).await.unwrap_err();
     assert!(mistaken.to_string().contains("this is node 1, not 2"), "{mistaken}");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_follower_does_not_write_its_superblock() {
+    let cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("a", "1").await;
+    let follower = cluster.leader().await % 3 + 1;
+    cluster.until(follower, |status| status.applied >= 2).await;
+
+    // The leader sends an empty append each second. The time must stay the same over two of them.
+    let file = cluster.dir(follower).join("raft-superblock");
+    let written_at = || std::fs::metadata(&file).unwrap().modified().unwrap();
+    let rests = async {
+        loop {
+            let before = written_at();
+            tokio::time::sleep(Duration::from_millis(2500)).await;
+            if written_at() == before {
+                return;
+            }
+        }
+    };
+    timeout(TIMEOUT, rests).await.expect("the superblock is written again and again");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_quick_entries_are_applied_on_the_runtime_and_all_reach_the_followers() {
+    let cluster = Cluster::new(3, |_| {}).await;
+    cluster.put("slow", "1").await;
+    for number in 0..50 {
+        cluster.put("quick", &number.to_string()).await;
+    }
+
+    // No further entry follows the last one of this series.
+    let leader = cluster.leader().await;
+    let last = cluster.node(leader).last_entry().unwrap().1;
+    for id in 1..=3 {
+        cluster.until(id, |status| status.applied >= last).await;
+        assert_eq!(cluster.values(id)["quick"], "49");
+    }
+    assert_eq!(cluster.state(leader).keys_on_own_thread, BTreeSet::from(["slow".to_owned()]));
     cluster.stop_all().await;
 }

@@ -59,19 +59,13 @@ impl Healer {
     /// Keeps the membership in the history, until the node stops.
     pub(crate) async fn record_members(&self) {
         let mut metrics = self.core.server_metrics();
+        let mut recorded = None;
         loop {
-            let mut members = Members::of(&metrics.borrow_and_update().membership_config);
-            if self.voter.is_refilling() {
-                members = members.newer(self.members());
-            }
-            if members.at.is_some() {
-                self.record_peers(!members.other_voters(self.node()).is_empty()).await;
-                self.history
-                    .update(|history| {
-                        history.node = self.node();
-                        history.members = members;
-                    })
-                    .await;
+            // A follower's metrics change with each request of the leader, and the disk must not be written for those.
+            let membership = Arc::clone(&metrics.borrow_and_update().membership_config);
+            let seen = Some((*membership.log_id(), self.voter.is_refilling()));
+            if recorded != seen && self.record(Members::of(&membership)).await {
+                recorded = seen;
             }
             if metrics.changed().await.is_err() {
                 return;
@@ -79,16 +73,34 @@ impl Healer {
         }
     }
 
-    async fn record_peers(&self, has_peers: bool) {
-        if !has_peers && self.voter.is_refilling() {
-            return;
+    /// Returns false if the superblock could not be written.
+    async fn record(&self, mut members: Members) -> bool {
+        if self.voter.is_refilling() {
+            members = members.newer(self.members());
         }
-        let superblock = Arc::clone(&self.superblock);
-        let written =
-            blocking(move || superblock.update(|content| content.has_peers = has_peers)).await;
-        if let Err(error) = written.flatten() {
+        if members.at.is_none() {
+            return true;
+        }
+
+        let written = self.record_peers(!members.other_voters(self.node()).is_empty()).await;
+        if let Err(error) = &written {
             tracing::warn!(%error, "could not write the superblock");
         }
+        self.history
+            .update(|history| {
+                history.node = self.node();
+                history.members = members;
+            })
+            .await;
+        written.is_ok()
+    }
+
+    async fn record_peers(&self, has_peers: bool) -> io::Result<()> {
+        if !has_peers && self.voter.is_refilling() {
+            return Ok(());
+        }
+        let superblock = Arc::clone(&self.superblock);
+        blocking(move || superblock.update(|content| content.has_peers = has_peers)).await?
     }
 
     /// Follows each loss. Returns only if the disk fails.

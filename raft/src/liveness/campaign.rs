@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -14,6 +15,7 @@ use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{VoteRequest, VoteResponse};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::contacts::{Contacts, is_only_voter};
@@ -35,11 +37,13 @@ pub(crate) struct Campaign {
 impl Campaign {
     /// Runs until the node stops.
     pub(crate) async fn run(self) {
-        tokio::join!(self.look_for_leader(), self.hold_elections());
+        let leaderless = Notify::new();
+        tokio::join!(self.look_for_leader(&leaderless), self.hold_elections(&leaderless));
     }
 
-    /// Asks all voters after a start. If none of them leads, it is pointless to wait for a heartbeat.
-    async fn look_for_leader(&self) {
+    /// Asks all voters after a start. If none of them leads, it is pointless to wait for a heartbeat, and
+    /// `leaderless` is notified if this node can win.
+    async fn look_for_leader(&self, leaderless: &Notify) {
         let members = Members::of(&self.contacts.membership());
         let asked = join_all(
             members.other_voters(self.node()).into_iter().map(|node| self.report_of(node)),
@@ -53,9 +57,22 @@ impl Campaign {
             !report.is_leader
                 && report.members.as_ref().is_some_and(|theirs| theirs.at <= members.at)
         };
-        if reports.iter().all(has_no_leader) {
-            self.voter.all_have_answered(reports.iter().filter_map(|report| report.last).max());
+        if !reports.iter().all(has_no_leader) {
+            return;
         }
+        let longest_log = reports.iter().filter_map(|report| report.last).max();
+        self.voter.all_have_answered(longest_log);
+
+        // Nodes that have started earlier first need their next inquiry, in which this one answers.
+        if longest_log.is_some() && self.voter.as_candidate().last >= longest_log {
+            let timeouts = self.contacts.timeouts();
+            sleep(self.inquiry_pause().mul_f64(2.0 + chance()) + timeouts.round_trip * 3).await;
+            leaderless.notify_one();
+        }
+    }
+
+    fn inquiry_pause(&self) -> Duration {
+        self.contacts.timeouts().heartbeat / 5
     }
 
     async fn report_of(&self, node: NodeId) -> LogReport {
@@ -63,16 +80,25 @@ impl Campaign {
             if let Some(report) = self.peers.inquire(node, Inquiry::default()).await {
                 return report;
             }
-            sleep(self.contacts.timeouts().heartbeat / 2).await;
+            sleep(self.inquiry_pause()).await;
         }
     }
 
-    async fn hold_elections(&self) {
+    async fn hold_elections(&self, leaderless: &Notify) {
         // The number of elections that this node has started since it last had a leader.
         let mut attempts = 0;
         let mut last_contact = None;
         loop {
-            self.silence(attempts, last_contact).await;
+            tokio::select! {
+                biased;
+                () = self.silence(attempts, last_contact) => {}
+                () = leaderless.notified() => {
+                    // Another node may have been quicker.
+                    if self.contacts.leader().is_some() || self.contacts.last_vote_time().is_some() || attempts > 0 {
+                        continue;
+                    }
+                }
+            }
             if !self.may_stand() || !self.collect_pre_votes().await {
                 continue;
             }

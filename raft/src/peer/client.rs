@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,6 +69,8 @@ struct Inner {
     /// The leader sends every commit index up to this one to the followers at once, instead of with
     /// the next entries.
     urgent: watch::Sender<u64>,
+    /// See [`Peers::take_commit_demand`].
+    has_commit_demand: AtomicBool,
     /// The highest commit index that this node has sent to another one.
     announced: AtomicU64,
 }
@@ -121,6 +123,7 @@ impl Peers {
             tasks,
             state: Mutex::default(),
             urgent: watch::Sender::new(0),
+            has_commit_demand: AtomicBool::new(false),
             announced: AtomicU64::new(0),
         };
         Peers { inner: Arc::new(inner) }
@@ -150,6 +153,17 @@ impl Peers {
             *urgent = index.max(*urgent);
             later
         });
+    }
+
+    /// Like [`Peers::send_commit_now`], for a follower that waits for `index`.
+    pub(super) fn demand_commit(&self, index: u64) {
+        self.inner.has_commit_demand.store(true, Ordering::Relaxed);
+        self.send_commit_now(index);
+    }
+
+    /// Whether a follower has waited for a commit index since the last call. It may wait for the next one too.
+    pub(crate) fn take_commit_demand(&self) -> bool {
+        self.inner.has_commit_demand.swap(false, Ordering::Relaxed)
     }
 
     /// Receives the commit indexes of [`Peers::send_commit_now`].

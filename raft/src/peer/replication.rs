@@ -7,8 +7,8 @@
 //!
 //! # Decisions
 //!
-//! - **The commit index goes to the followers with the next entries**, or alone when all proposals
-//!   have their replies. openraft alone would send the commit index at once. Under load, the next
+//! - **The commit index goes to the followers with the next entries**, or alone when no further
+//!   proposal is expected. openraft alone would send the commit index at once. Under load, the next
 //!   entries follow immediately, so a leader would send twice as many requests. Read barriers on
 //!   other nodes are not delayed: they make the leader send the commit index at once.
 

@@ -335,7 +335,7 @@ impl Server {
             if body.is_empty() { None } else { Some(messages::decode(&body).map_err(text)?) };
         let index = self.reads.get(vote.map(|vote| (from, vote))).await;
         if let Some(position) = index {
-            self.reads.peers.send_commit_now(position.index);
+            self.reads.peers.demand_commit(position.index);
         }
         Ok(encoded(&match index {
             None => messages::ReadIndex::NotLeader,

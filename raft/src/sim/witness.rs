@@ -57,6 +57,10 @@ impl<M: StateMachine> StateMachine for Witnessed<M> {
         self.machine.apply(entries, position)
     }
 
+    fn is_quick(&self, entries: &[Entry]) -> bool {
+        self.machine.is_quick(entries)
+    }
+
     fn checkpoint(&mut self) -> Result<CheckpointJob, Fault> {
         self.machine.checkpoint()
     }

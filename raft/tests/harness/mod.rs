@@ -2,7 +2,7 @@
 //! map.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +34,9 @@ pub(crate) struct State {
     /// How many of the next checkpoints fail.
     #[serde(skip)]
     pub(crate) failing: u64,
+    /// The keys that were written on the thread of the state machine.
+    #[serde(skip)]
+    pub(crate) keys_on_own_thread: BTreeSet<String>,
 }
 
 /// A state machine whose entries are `key=value`. The reply is the previous value.
@@ -57,10 +60,19 @@ impl StateMachine for Map {
             if key == "fault" {
                 return Err(Fault("the machine was told to fail".to_owned()));
             }
+            if matches!(key, "slow" | "quick")
+                && std::thread::current().name() == Some("raft-apply")
+            {
+                state.keys_on_own_thread.insert(key.to_owned());
+            }
             let before = state.values.insert(key.to_owned(), value.to_owned());
             Ok(Bytes::from(before.unwrap_or_default()))
         });
         replies.collect()
+    }
+
+    fn is_quick(&self, entries: &[Entry]) -> bool {
+        entries.iter().all(|entry| entry.payload.starts_with(b"quick="))
     }
 
     fn checkpoint(&mut self) -> Result<CheckpointJob, Fault> {
