@@ -4,6 +4,7 @@ use base::codec;
 use bytes::Bytes;
 use etcd_proto::Error;
 use etcd_proto::etcdserverpb::RequestOp;
+use etcd_proto::etcdserverpb::request_op::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::{AuthOperation, Identity};
@@ -59,6 +60,13 @@ impl Operation {
     /// The form that the machine applies.
     pub fn encode(&self) -> Bytes {
         codec::to_bytes(self)
+    }
+
+    /// Whether this takes about the same time in a keyspace of any size. A put with a lease doesn't, because the user
+    /// needs the right to all keys of that lease.
+    pub fn is_plain_put(&self) -> bool {
+        let Self::Write(_, _, operation) = self else { return false };
+        matches!(&operation.request, Some(Request::RequestPut(put)) if put.lease == 0 && !put.ignore_lease)
     }
 }
 

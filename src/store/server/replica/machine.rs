@@ -19,6 +19,9 @@ use super::access::Access;
 use crate::store::Store;
 use crate::watch::Hub;
 
+/// Maximum number of entries that are applied on Raft's runtime. For more, the way to another thread pays off.
+const QUICK_ENTRIES_MAX: usize = 4;
+
 /// Counts how often a backup or a snapshot has replaced the whole state of this server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replaced(Arc<AtomicU64>);
@@ -29,7 +32,7 @@ impl Replaced {
     }
 }
 
-/// The state machine. It runs on a thread of its own in Raft.
+/// The state machine. Raft gives it a thread of its own.
 pub(super) struct Machine {
     store: Store,
     hub: Hub,
@@ -77,6 +80,11 @@ impl StateMachine for Machine {
         // Notify the blocking reads before the writer gets its reply.
         self.publish(&applied.changes);
         Ok(encoded(&applied.replies, &asked))
+    }
+
+    fn is_quick(&self, entries: &[Entry]) -> bool {
+        (1..=QUICK_ENTRIES_MAX).contains(&entries.len())
+            && entries.iter().all(|entry| self.store.is_quick(&entry.payload))
     }
 
     fn checkpoint(&mut self) -> Result<CheckpointJob, Fault> {

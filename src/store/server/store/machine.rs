@@ -16,6 +16,7 @@ use super::fault::Fault;
 use super::folder::Folders;
 use super::image::{Image, ImageOrder};
 use super::persist::{Persister, Ticket};
+use super::quick;
 use super::spaces::{Notifier, Spaces};
 use super::step::{Journal, Step};
 use super::tables::Tables;
@@ -153,6 +154,11 @@ impl Store {
         failpoint!("store.apply.before_persist", Fault::new);
         self.persister.send(batch).or_else(|fault| self.survive(fault))?;
         Ok(Applied { replies, changes: journal.topics.into_iter().collect(), index })
+    }
+
+    /// Whether [`Store::apply`] would neither take long for this payload, nor wait for a reader or the persister.
+    pub(crate) fn is_quick(&self, payload: &[u8]) -> bool {
+        quick::is_quick(payload) && self.persister.keeps_up() && !self.tables.is_locked()
     }
 
     /// Prepares a checkpoint of the current state or of a slightly later state.

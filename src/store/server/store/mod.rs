@@ -39,6 +39,7 @@ mod memory;
 mod overlay;
 mod persist;
 mod prepared;
+mod quick;
 mod read_back;
 mod records;
 mod sessions;

@@ -124,6 +124,12 @@ impl Persister {
         Ok(())
     }
 
+    /// Whether the thread works, and its queue is far from full.
+    pub(crate) fn keeps_up(&self) -> bool {
+        let state = self.queue.state.lock();
+        state.fault.is_none() && !state.is_urgent()
+    }
+
     /// Returns the queue and the number of the last batch in it. The caller can wait for this batch
     /// with [`Queue::wait`].
     pub(crate) fn barrier(&self) -> (Arc<Queue>, Ticket) {

@@ -146,6 +146,11 @@ impl View {
         }
     }
 
+    /// Whether a read would have to wait for a writer at this moment.
+    pub(crate) fn is_being_written(&self) -> bool {
+        self.tables.is_locked_exclusive()
+    }
+
     /// The store's index.
     pub fn index(&self) -> Index {
         self.tables.read().counters.index
