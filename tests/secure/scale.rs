@@ -134,27 +134,30 @@ async fn many_containers_run_once_each_and_an_idle_fleet_only_renews_leases() {
     let Fleet { servers, api, hosts, engines, tasks } = Box::pin(Fleet::start()).await;
     let (projects, containers) = (number("PROJECTS", 2), number("CONTAINERS", 100));
     let of_servers = || servers.iter().map(|it| processor_time(it.agent.pid())).sum::<Duration>();
-    let mut times = Vec::new();
+    let page_time = Duration::from_millis(100 * number("IDLE_SECONDS", 2) as u64);
+    let mut costs = Vec::new();
     for at in 1..=projects {
-        let before = (of_servers(), processor_time("self"));
-        times.push(deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await);
+        let servers_before = of_servers();
+        let hosts_before = processor_time("self");
+        deploy(&api, &hosts.traffic, &format!("p{at}"), containers).await;
+        let cost = of_servers().saturating_sub(servers_before);
+        costs.push(cost);
         println!(
-            "    the three servers have used a processor for {:?}, and the hosts for {:?}",
-            of_servers().saturating_sub(before.0),
-            processor_time("self").saturating_sub(before.1)
+            "    the three servers have used a processor for {cost:?}, and the hosts for {:?}; \
+             the slowest renewal took {:.1?}, and {} leases have ended",
+            processor_time("self").saturating_sub(hosts_before),
+            hosts.traffic.take_slowest_renewal(),
+            hosts.traffic.leases() - engines.len()
         );
-        if at == 1 || at == projects {
-            pages::measure(
-                &servers[1],
-                Duration::from_millis(100 * number("IDLE_SECONDS", 2) as u64),
-            )
-            .await;
-        }
     }
-    let ratio = times[projects - 1].div_duration_f64(times[0]);
-    println!("the last project has taken {ratio:.2} times as long as the first");
+    let ratio = costs[projects - 1].div_duration_f64(costs[0]);
+    println!("the last project has cost the servers {ratio:.2} times as much as the first");
+
+    // A server that has shown a page follows all records for some minutes, which would add to later projects.
+    pages::measure(&servers[1], page_time).await;
     stays_idle(&api, &hosts.traffic, "p1").await;
     each_has_run_once(&engines, projects * containers);
+    assert_eq!(hosts.traffic.leases(), engines.len(), "a living host has lost its lease");
     tasks.stop(Duration::ZERO).await;
 }
 
@@ -213,8 +216,8 @@ fn processor_time(process: impl std::fmt::Display) -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
-/// Returns the time until all containers run.
-async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) -> Duration {
+/// Returns when all containers run.
+async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) {
     let (began, writes) = (Instant::now(), traffic.writes());
     api.up(name, deployment(containers, SERVICES)).await;
     let accepted = began.elapsed();
@@ -232,7 +235,6 @@ async fn deploy(api: &Api, traffic: &Traffic, name: &str, containers: usize) -> 
     let (view, _) = until("the leader has nothing to do", LIMIT, is_done).await;
     let shown = view.containers.iter().filter(|it| it.report.phase == Phase::Running);
     assert_eq!((view.containers.len(), shown.count()), (containers, containers));
-    running
 }
 
 async fn stays_idle(api: &Api, traffic: &Traffic, project: &str) {

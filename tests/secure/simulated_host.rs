@@ -11,7 +11,7 @@ use base::codec;
 use base::lifecycle::Tasks;
 use base::model::{
     self, Answer, Command, Consistency, Feature, Index, KvOp, KvVerb, MemberList, MemberStatus,
-    Query, SCHEDULER_PREFIX, TxnOp, Unavailable,
+    Query, Reply, SCHEDULER_PREFIX, TxnOp, Unavailable, Written,
 };
 use base::seal::{Keyring, Streams};
 use client::{Backend, Client, Remote, RemoteOptions, Request, Response};
@@ -43,6 +43,9 @@ type Tally = BTreeMap<String, BTreeMap<String, usize>>;
 struct Counts {
     writes: usize,
     renewals: usize,
+    leases: usize,
+    /// The longest wait for the answer to a renewal.
+    slowest_renewal: Duration,
     assigned: Tally,
     running: Tally,
     /// For each project: its newest assignment, and when the first host has read one of that index.
@@ -64,6 +67,16 @@ impl Traffic {
         self.0.lock().renewals
     }
 
+    /// How many leases the hosts have got. A host needs a new one after its last has ended.
+    pub(super) fn leases(&self) -> usize {
+        self.0.lock().leases
+    }
+
+    /// The longest wait for the answer to a renewal since the last call.
+    pub(super) fn take_slowest_renewal(&self) -> Duration {
+        std::mem::take(&mut self.0.lock().slowest_renewal)
+    }
+
     /// The containers whose orders have reached their hosts.
     pub(super) fn assigned(&self, project: &str) -> usize {
         self.0.lock().assigned.get(project).map_or(0, |all| all.values().sum())
@@ -79,9 +92,16 @@ impl Traffic {
         self.0.lock().running.get(project).map_or(0, |all| all.values().sum())
     }
 
-    fn note(&self, request: &Request, response: &Response) {
+    fn note(&self, request: &Request, response: &Response, took: Duration) {
         match (request, response) {
-            (Request::Renew(_), _) => self.0.lock().renewals += 1,
+            (Request::Renew(_), _) => {
+                let mut counts = self.0.lock();
+                counts.renewals += 1;
+                counts.slowest_renewal = counts.slowest_renewal.max(took);
+            }
+            (_, Response::Written(Written { reply: Reply::Session(_), .. })) => {
+                self.0.lock().leases += 1;
+            }
             (Request::Write(command), _) => {
                 let mut counts = self.0.lock();
                 counts.writes += 1;
@@ -129,8 +149,13 @@ struct Counted(Remote<ServerClient>, Traffic);
 
 impl Backend for Counted {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
-        async move { self.0.send(request.clone()).await.inspect(|it| self.1.note(&request, it)) }
-            .boxed()
+        async move {
+            let sent = Instant::now();
+            let response = self.0.send(request.clone()).await?;
+            self.1.note(&request, &response, sent.elapsed());
+            Ok(response)
+        }
+        .boxed()
     }
 
     fn changed_now(&self, query: &Query, consistency: Consistency) -> Option<Index> {

@@ -3,7 +3,8 @@
 //! The seeds with such machines end with these steps, each on a cluster without other faults:
 //!
 //! 1. An idle cluster holds no election.
-//! 2. After its leader has fallen silent, the majority takes a write within [`failover_max`].
+//! 2. After its leader has fallen silent, the majority takes a write within [`failover_max`]. At the old leader, the
+//!    time of leases stops.
 //! 3. A follower that has missed some megabytes catches up at nearly the rate of its link.
 //! 4. While all disks hang, reads go on and a lease is renewed. The next leader keeps these renewals too.
 //! 5. A follower whose disk was set back helps no candidate that lacks an acknowledged write.
@@ -18,7 +19,7 @@ use client::{Client, Lease, LeaseOptions};
 use futures::future::try_join_all;
 use raft::sim::World;
 use server::replica::Replica;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::nemesis::Nemesis;
 use crate::plan::SlowMachines;
@@ -105,6 +106,14 @@ impl Steps<'_> {
         let follower =
             self.replica(numbers.find(|number| *number != leader).expect("there are others"));
         elections::cut_off(self.world, self.shared, leader);
+        let old_leader = self.replica(leader);
+        let cut_at = time::now();
+        // The leader first waits for answers, of which some are on their way, and looks four times a second.
+        let noticing = old_leader.timeouts().answer
+            + self.machines.round_trip * 2
+            + Duration::from_millis(500);
+        let stops_by = old_leader.cluster_time().after(noticing);
+
         let write = async {
             follower.leader_changed().await;
             while put(&follower, "after", 1).await.is_err() {
@@ -115,6 +124,11 @@ impl Steps<'_> {
         timeout(limit, write)
             .await
             .map_err(|_late| format!("the majority took no write within {limit:?}"))?;
+
+        sleep_until(cut_at + noticing * 2).await;
+        if old_leader.cluster_time() > stops_by {
+            return Err("leases run down at a leader without a majority".to_owned());
+        }
         self.world.net.set_cuts(BTreeSet::new());
         Ok(())
     }
@@ -167,6 +181,7 @@ impl Steps<'_> {
                 .renew()
                 .await
                 .map_err(|error| format!("a renewal while all disks hang: {error}"))?;
+            sleep(LEASE_TTL / 6).await;
         }
         // No renewal has reached a disk, so the next leader knows none.
         for number in &all {

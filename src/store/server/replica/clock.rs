@@ -7,7 +7,8 @@
 //! Only time in which clients could renew their sessions counts. The leader therefore calls
 //! [`Clock::beat`] as long as a majority of the servers follows it, and a gap between two beats
 //! counts only up to a limit. So a leader whose process was paused does not expire all sessions
-//! when it resumes. The clock also stands still while the log is stuck, as it is when all disks hang.
+//! when it resumes. The clock also stands still while a majority is silent, and while the log is stuck,
+//! as it is when all disks hang.
 
 use std::time::Duration;
 

@@ -27,7 +27,7 @@ impl Inner {
         {
             return true;
         }
-        let members = self.members();
+        let members = self.server_members();
         let members: Vec<&Member> = members.iter().map(|member| &**member).collect();
         let status = self.raft.now();
         // The cluster got its links, its authority and its id when all servers had the version for that.

@@ -21,6 +21,7 @@ use super::autopilot::{self, BootstrapPromise, FailedSince, Health, Leavers};
 use super::board::Board;
 use super::clock::Clock;
 use super::comparison::Comparisons;
+use super::congestion::Congestion;
 use super::inbound::AgentBounds;
 use super::leader_requests::{LeaderRequest, LeaderResponse};
 use super::links::LinkState;
@@ -58,6 +59,7 @@ pub(super) struct Inner {
     pub(super) clock: Clock,
     pub(super) renewals: Renewals,
     pub(super) promises: Promises,
+    pub(super) congestion: Congestion,
     pub(super) board: Board,
     pub(super) comparisons: Comparisons,
     pub(super) options: Options,
@@ -97,6 +99,7 @@ impl Replica {
             clock: Clock::default(),
             renewals: Renewals::default(),
             promises: Promises::default(),
+            congestion: Congestion::default(),
             board: Board::default(),
             comparisons: Comparisons::default(),
             options,
@@ -328,6 +331,12 @@ impl Replica {
         self.inner.raft.stop().await;
     }
 
+    /// The time by which this server would end sessions and leases.
+    #[cfg(feature = "sim")]
+    pub fn cluster_time(&self) -> base::model::ClusterTime {
+        self.inner.clock.now(self.inner.view.clock())
+    }
+
     /// Waits until the leader has removed this server from Raft's membership. Returns at once if
     /// no other server can take over. Before this call, gossip must have announced that this server
     /// leaves. The future may be dropped at any time.
@@ -380,8 +389,19 @@ impl Inner {
 
     /// The cluster members in this data center, as far as they may be believed.
     pub(super) fn members(&self) -> Vec<Arc<Member>> {
+        self.members_where(|_| true)
+    }
+
+    /// Those of [`Self::members`] that claim to be servers. In a large fleet, this is much cheaper.
+    pub(super) fn server_members(&self) -> Vec<Arc<Member>> {
+        self.members_where(Member::is_server)
+    }
+
+    fn members_where(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<Arc<Member>> {
         let all = Arc::clone(&self.members.borrow());
-        let own = all.iter().filter(|member| member.datacenter == self.options.datacenter);
+        let own = all
+            .iter()
+            .filter(|member| is_wanted(member) && member.datacenter == self.options.datacenter);
         let mut own: Vec<_> = own.cloned().collect();
         self.correct(&mut own);
         for member in own.iter_mut().filter(|member| self.is_too_old_for_links(member)) {

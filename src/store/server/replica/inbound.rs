@@ -4,6 +4,8 @@
 //! ([`LeaderRequest`]), and agents without a replica ask any server ([`Request`]). This module
 //! decodes them, has `access` check the agents' requests, limits how many of these run at once, and
 //! encodes the answers.
+//!
+//! An agent's renewal goes before its other work: it has permits of its own, and doesn't queue on the busy runtime.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,6 +29,8 @@ use super::requests::STOPPING;
 
 /// How long a stopping server waits for the requests of agents at most, and for those of servers.
 const DRAIN_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+/// An encoded [`Request::Renew`] is not longer than this.
+const RENEWAL_BYTES_MAX: usize = 64;
 
 /// Answers the requests of other servers and of agents. Until the replica has started, other
 /// servers get the answer that this server does not lead. Agents get the answer that they should
@@ -79,7 +83,14 @@ impl Inbound for RequestHandler {
 
     fn agent(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let inner = self.inner.get().map(Arc::clone);
-        let (runtime, presented) = (self.runtime.clone(), Arc::clone(&self.presented));
+        let presented = Arc::clone(&self.presented);
+        // While the tables are being written, Raft's thread would have to wait for them.
+        let is_readable = |inner: &Arc<Inner>| !inner.view.is_being_written();
+        if is_renewal(&request) && inner.as_ref().is_some_and(is_readable) {
+            return answer_agent(inner, from, presented, request).boxed();
+        }
+
+        let runtime = self.runtime.clone();
         async move {
             let work = runtime.spawn(answer_agent(inner, from, presented, request));
             let _abort = AbortOnDrop(work.abort_handle());
@@ -106,6 +117,11 @@ impl Inbound for RequestHandler {
     }
 }
 
+/// Decodes only short requests, because this runs on Raft's runtime.
+fn is_renewal(request: &[u8]) -> bool {
+    request.len() <= RENEWAL_BYTES_MAX && matches!(codec::decode(request), Ok(Request::Renew(_)))
+}
+
 /// Aborts a task when it is dropped.
 struct AbortOnDrop(AbortHandle);
 
@@ -118,6 +134,7 @@ impl Drop for AbortOnDrop {
 /// Limits how many requests of agents this server handles at once.
 pub(super) struct AgentBounds {
     requests: Semaphore,
+    renewals: Semaphore,
     backups: Semaphore,
     /// Each request that another server has forwarded holds this for reading.
     forwarded: RwLock<()>,
@@ -128,6 +145,7 @@ impl Default for AgentBounds {
     fn default() -> Self {
         Self {
             requests: Semaphore::new(limits::AGENT_REQUESTS_MAX),
+            renewals: Semaphore::new(limits::AGENT_REQUESTS_MAX),
             backups: Semaphore::new(limits::ARCHIVES_MAX),
             forwarded: RwLock::new(()),
             is_draining: AtomicBool::new(false),
@@ -212,10 +230,11 @@ impl Inner {
         }
         let too_many = |what: &str| Unavailable::TooMany(what.to_owned());
         // Blocking reads need no permit, because the hub limits them. The links limit failovers.
-        let permit = || {
-            let permit = self.agents.requests.try_acquire();
-            permit.map_err(|_full| too_many("requests of agents"))
+        let permits = match request {
+            Request::Renew(_) => &self.agents.renewals,
+            _ => &self.agents.requests,
         };
+        let permit = || permits.try_acquire().map_err(|_full| too_many("requests of agents"));
         let may_wait = request.blocks() || matches!(request, Request::As(_, Action::Execute(_)));
         let _request = (!may_wait).then(permit).transpose()?;
         // A backup holds the whole state in memory, so only a few may run at once.
@@ -251,5 +270,31 @@ impl Inner {
             Err(Unavailable::Denied(why)) => Err(Unavailable::NotApplied(why)),
             answer => answer,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::model::SessionId;
+
+    use super::super::tests::{Alone, LIMIT};
+    use super::*;
+
+    #[tokio::test]
+    async fn a_renewal_needs_neither_the_main_runtime_nor_the_permits_of_other_requests() {
+        let server = Alone::start().await;
+        let inner = &server.replica.inner;
+        let stuck = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = stuck.handle().clone();
+        let handler = RequestHandler { runtime, ..RequestHandler::new(Arc::clone(&inner.access)) };
+        handler.open(inner);
+        let all = u32::try_from(limits::AGENT_REQUESTS_MAX).unwrap();
+        let _taken = inner.agents.requests.try_acquire_many(all).unwrap();
+
+        let renewal = codec::to_bytes(&Request::Renew(SessionId(uuid::Uuid::max())));
+        let answer = tokio::time::timeout(LIMIT, handler.agent(7, renewal)).await;
+        stuck.shutdown_background();
+        let answer = codec::decode(&answer.expect("the renewal waits for the runtime")).unwrap();
+        assert!(matches!(answer, Response::Renewed(None)), "{answer:?}");
     }
 }

@@ -39,6 +39,7 @@ pub(super) async fn run(inner: Arc<Inner>, has_autopilot: bool, mut shutdown: Sh
             inner.clock.follow();
             inner.renewals.clear();
             inner.promises.clear();
+            inner.congestion.clear();
             inner.health.lock().clear();
         }
     };
@@ -113,9 +114,11 @@ struct Timekeeper<'a> {
 impl Timekeeper<'_> {
     async fn run_clock(&self, term: u64) {
         loop {
-            if self.waiting_since.lock().is_some_and(|since| since.elapsed() > STUCK_AFTER) {
+            let is_stuck =
+                self.waiting_since.lock().is_some_and(|since| since.elapsed() > STUCK_AFTER);
+            if is_stuck || self.inner.raft.confirmed_leader() != Some(term) {
                 self.inner.clock.halt();
-            } else if self.inner.raft.confirmed_leader() == Some(term) {
+            } else {
                 self.inner.clock.beat();
             }
             tokio::time::sleep(ROUND).await;
@@ -134,8 +137,10 @@ impl Timekeeper<'_> {
     async fn expire(&self) {
         let now = self.inner.clock.now(self.inner.view.clock());
         self.inner.promises.forget_before(now);
+        self.inner.congestion.forget_before(now);
         for command in self.inner.view.due(now, EXPIRIES_A_ROUND) {
-            if matches!(command, Command::SessionExpire { id, .. } if self.may_be_renewed(id, now))
+            if let Command::SessionExpire { id, .. } = command
+                && (self.may_be_delayed(id, now) || self.may_be_renewed(id, now))
             {
                 continue;
             }
@@ -145,6 +150,15 @@ impl Timekeeper<'_> {
             }
             failpoint!("expiry.propose.after");
         }
+    }
+
+    /// Whether a renewal is on its way, or probably is.
+    fn may_be_delayed(&self, id: SessionId, now: ClusterTime) -> bool {
+        let Inner { view, congestion, .. } = self.inner;
+        let lease = view.session(id).filter(|session| promises::lease_life(session).is_some());
+        let deadline = lease.and_then(|lease| lease.deadline);
+        congestion.is_under_way(id)
+            || deadline.is_some_and(|deadline| congestion.extends(deadline, now))
     }
 
     /// Whether this leader or an earlier one may have confirmed a renewal that is not in the store.

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::model::{
-    Command, Feature, Renewal, ServerConditions, ServerHealth, Session, SessionId, Unavailable,
-    Written,
+    ClusterTime, Command, Feature, Renewal, ServerConditions, ServerHealth, Session, SessionId,
+    Unavailable, Written,
 };
-use base::{codec, limits, time};
+use base::{codec, time};
 use bytes::Bytes;
 use client::Posts;
 use raft::NodeId;
@@ -133,8 +133,9 @@ impl Inner {
     /// only keeps a new renewal in memory. If the leader dies, that renewal is lost, but the
     /// session still has at least one TTL left. In the second TTL, the leader replicates a renewal
     /// before it replies. The order in the log then decides whether the session was renewed or
-    /// expired first. Each renewal of a lease is replicated too, but doesn't wait for slow disks (`promises`).
+    /// expired first. A lease gets a promise instead (`promises`), unless its time is over.
     async fn renew_here(&self, id: SessionId) -> LeaderResponse {
+        let _arrival = self.congestion.arrive(id);
         failpoint!("renewal.take.before");
         let term = self.clock.term();
         if !self.still_leads().await {
@@ -142,38 +143,41 @@ impl Inner {
         }
         let Some(session) = self.view.session(id) else { return LeaderResponse::Renewed(None) };
         let now = self.clock.now(self.view.clock());
-        if !renewals::is_late(&session, now) {
+        self.note_lateness(&session, now);
+        if !renewals::is_late(&session, now) || self.promise(&session, term) {
             self.renewals.add(&session, now);
             failpoint!("renewal.taken.before_reply");
             return LeaderResponse::Renewed(Some(session));
         }
+
         let renewals = vec![Renewal { id, at: now }];
-        let tick = codec::to_bytes(&Command::Tick);
-        // Both branches may be dropped, because it does no harm if the renewal is applied after all.
-        tokio::select! {
-            biased;
-            response = self.propose_with(renewals, tick) => match response {
-                LeaderResponse::Written(_) => LeaderResponse::Renewed(self.view.session(id)),
-                other => other,
-            },
-            Some(session) = self.promise_later(id, term) => LeaderResponse::Renewed(Some(session)),
+        match self.propose_with(renewals, codec::to_bytes(&Command::Tick)).await {
+            LeaderResponse::Written(_) => LeaderResponse::Renewed(self.view.session(id)),
+            other => other,
         }
     }
 
-    /// Gives the log some time for the renewal of a lease, and then promises the renewal if that is possible.
-    /// `term` is that of the clock before the majority was asked.
-    async fn promise_later(&self, id: SessionId, term: Option<u64>) -> Option<Arc<Session>> {
-        tokio::time::sleep(limits::RENEWAL_PATIENCE).await;
-        let session = self.view.session(id)?;
-        let (life, deadline) = promises::lease_life(&session).zip(session.deadline)?;
-        let now = || self.clock.now(self.view.clock());
-        let is_promised = self.supports(Feature::SlowServers)
-            && self.promises.give(Holder::Session(id), deadline, life, now)
-            && self.has_led_since(term);
-        if is_promised {
-            self.renewals.add(&session, now());
+    /// Notes a lease that is renewed in the second half of its life.
+    fn note_lateness(&self, session: &Session, now: ClusterTime) {
+        let id = session.spec.id;
+        let Some((life, deadline)) = promises::lease_life(session).zip(session.deadline) else {
+            return;
+        };
+        let half_later = now.after(life / 2);
+        if deadline < half_later && !self.promises.protect(Holder::Session(id), half_later) {
+            self.congestion.note_late(&session.spec.node, now);
         }
-        is_promised.then_some(session)
+    }
+
+    /// Promises the renewal of a lease if that is possible. `term` is that of the clock before the majority was asked.
+    fn promise(&self, session: &Session, term: Option<u64>) -> bool {
+        let Some((life, deadline)) = promises::lease_life(session).zip(session.deadline) else {
+            return false;
+        };
+        let now = || self.clock.now(self.view.clock());
+        self.supports(Feature::SlowServers)
+            && self.promises.give(Holder::Session(session.spec.id), deadline, life, now)
+            && self.has_led_since(term)
     }
 
     /// Whether the clock has run all the time since it had `term`. A promise needs that: a clock that has stopped

@@ -23,6 +23,7 @@ mod autopilot;
 mod board;
 mod clock;
 mod comparison;
+mod congestion;
 mod consensus;
 mod explicit;
 mod files;

@@ -1,8 +1,9 @@
-//! Renewals that the leader has confirmed from memory, because the log took too long for them.
+//! Renewals that the leader has confirmed from memory, so that they don't wait for the log.
 //!
 //! A host whose lease isn't renewed stops its singletons, and ZooKeeper's clients drop their connections.
-//! A slow disk must cause neither. So after a majority has confirmed that it still leads, the leader
-//! promises not to end the session for as long as the renewal would have made it last.
+//! Neither a slow disk nor a queue of writes may cause that. So after a majority has confirmed that it still
+//! leads, the leader promises not to end the session for as long as the renewal would have made it last.
+//! The renewals of all leases then share one entry of the log each second (`renewals`).
 //!
 //! The next leader doesn't know these promises, so it assumes that all were made just before its election:
 //! it ends no lease until it has led for the whole life of that lease (`leader`), and it prolongs all

@@ -94,7 +94,7 @@ impl Renewals {
 }
 
 /// Whether a session has less than one TTL left at `now` if only its replicated renewals count. A
-/// new renewal of such a session must be replicated before the leader replies.
+/// new renewal of such a session must be replicated or promised before the leader replies.
 ///
 /// The same applies to each renewal of a lease, which is a session with a TTL that clients can't
 /// have because it is too short. So a lease always ends two TTLs after its last renewal.
@@ -160,7 +160,7 @@ mod tests {
         assert!(is_late(&one, ClusterTime(11_001)));
         let lease = session(3, 5_000);
         let lease = Session { deadline: Some(ClusterTime(11_000)), ..lease };
-        assert!(is_late(&lease, ClusterTime(1_001)), "each renewal of a lease is replicated");
+        assert!(is_late(&lease, ClusterTime(1_001)), "a lease has no time to spare");
         one.spec.ttl_ms = None;
         one.deadline = None;
         assert!(!is_late(&one, ClusterTime(99_999)));

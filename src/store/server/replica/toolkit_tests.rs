@@ -346,3 +346,39 @@ async fn a_large_command_needs_servers_that_can_read_it() {
         fixture.server.end().await;
     }
 }
+
+#[tokio::test]
+async fn renewals_of_a_lease_share_entries_of_the_log() {
+    let fixture = Fixture::start(Feature::SlowServers.version()).await;
+    let options = LeaseOptions { purpose: "a test", node: "n1", ttl: Duration::from_secs(9) };
+    let lease = Lease::create(&fixture.client, options).await.unwrap();
+    let entries = || fixture.server.replica.status().last_log;
+
+    let before = entries();
+    for _ in 0..200 {
+        lease.renew().await.unwrap();
+    }
+    assert!(entries() - before < 100, "{} entries", entries() - before);
+}
+
+#[tokio::test]
+async fn a_lease_does_not_end_while_its_renewal_waits_at_the_leader() {
+    let fixture = Fixture::start(Feature::SlowServers.version()).await;
+    let inner = &fixture.server.replica.inner;
+    let options = LeaseOptions { purpose: "a test", node: "n1", ttl: Duration::from_secs(1) };
+    let waiting = Lease::create(&fixture.client, options).await.unwrap();
+
+    // Nothing polls this renewal after its arrival.
+    let mut renewal = Box::pin(waiting.renew());
+    assert!(futures::poll!(&mut renewal).is_pending());
+
+    // This lease has the later deadline.
+    let silent = Lease::create(&fixture.client, options).await.unwrap();
+    let ends = async {
+        while inner.view.session(silent.id()).is_some() {
+            tokio::time::sleep(MOMENT).await;
+        }
+    };
+    timeout(LIMIT, ends).await.unwrap();
+    assert!(inner.view.session(waiting.id()).is_some());
+}
