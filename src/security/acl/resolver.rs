@@ -28,6 +28,9 @@ use super::rules::{Level, Reach, Resource, Rules};
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How often an agent looks whether its servers were upgraded to a version with tokens.
 const UPGRADE_ROUND: Duration = Duration::from_secs(2);
+/// The same while that needs no request. After a start, the versions of the servers are unknown for a moment, and
+/// the ports for etcd and ZooKeeper wait for the first answer.
+const VERSION_ROUND: Duration = Duration::from_millis(50);
 
 /// What an agent does with a token while it reaches no server. Consul: `acl.down_policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -414,7 +417,7 @@ impl Resolver {
             // Any member can announce an old server, so that alone must not end the following.
             let is_upgraded = self.0.client.supports(Feature::Tokens);
             if !is_upgraded && !self.mode().is_on && !self.0.client.has_identity() {
-                tokio::time::sleep(UPGRADE_ROUND).await;
+                tokio::time::sleep(VERSION_ROUND).await;
                 continue;
             }
             match self.next_mode().await {
@@ -425,7 +428,8 @@ impl Resolver {
                     // Requests that wait have to notice when the down policy begins to apply.
                     self.0.known.send_if_modified(|known| known.mode.is_on);
                     let pause = if is_upgraded { RETRY_PAUSE } else { UPGRADE_ROUND };
-                    tokio::time::sleep(pause + time::jitter(pause, 1, time::random())).await;
+                    let pause = pause + time::jitter(pause, 1, time::random());
+                    drop(tokio::time::timeout(pause, self.0.client.leader_changed()).await);
                 }
             }
         }
@@ -499,4 +503,59 @@ impl Resolver {
 
 fn unexpected() -> Unavailable {
     Unavailable::NotApplied("a server answered another question".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+
+    use client::{Backend, Request, Response};
+    use tokio::time::{sleep_until, timeout};
+
+    use super::*;
+
+    type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+    /// Servers whose versions become known after 10 ms, and which have a leader after 100 ms.
+    struct Starting {
+        began: Instant,
+        /// When each request has arrived, in milliseconds.
+        asked: Arc<Mutex<Vec<u128>>>,
+    }
+
+    impl Backend for Starting {
+        fn send(&self, _: Request) -> Boxed<'_, Result<Response, Unavailable>> {
+            self.asked.lock().push(self.began.elapsed().as_millis());
+            let is_first = self.asked.lock().len() == 1;
+            Box::pin(async move {
+                if is_first { Err(Unavailable::NoLeader) } else { std::future::pending().await }
+            })
+        }
+
+        fn changed_now(&self, _: &base::model::Query, _: Consistency) -> Option<Index> {
+            None
+        }
+
+        fn last_contact(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn leader_changed(&self) -> Boxed<'_, ()> {
+            Box::pin(sleep_until(self.began + Duration::from_millis(100)))
+        }
+
+        fn supports(&self, _: Feature) -> bool {
+            self.began.elapsed() >= Duration::from_millis(10)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_start_the_mode_is_asked_for_as_soon_as_the_servers_can_answer() {
+        let asked = Arc::default();
+        let client = Client::local(Starting { began: time::now(), asked: Arc::clone(&asked) });
+        let resolver = Resolver::open(Settings::default(), client, Path::new("/nonexistent"));
+
+        timeout(Duration::from_secs(5), resolver.unwrap().follow()).await.unwrap_err();
+        assert_eq!(*asked.lock(), [50, 100]);
+    }
 }
