@@ -78,8 +78,8 @@ impl Down {
         let own_volumes = files.as_ref().filter(|_| self.volumes).map(volumes_of);
         self.confirm(invocation, (&name, &before), own_volumes.as_ref(), console)?;
         let stored = before.stored.as_ref().filter(|view| !view.project.is_ending);
-        if let Some((view, files)) = stored.zip(files.as_ref()) {
-            self.run_hooks(&steps, view, files, console).await?;
+        if let Some(view) = stored {
+            self.run_hooks(&steps, view, files.as_ref(), console).await?;
         }
 
         let files = files.filter(|_| !invocation.is_only_named());
@@ -162,20 +162,18 @@ impl Down {
         &self,
         steps: &Steps<'_>,
         view: &ProjectView,
-        files: &Project,
+        files: Option<&Project>,
         console: &mut Console<'_>,
     ) -> Result<()> {
         let Steps { invocation, fleet, project, timeout } = *steps;
+        let is_disabled =
+            |name: &String| files.is_some_and(|all| all.disabled_services.contains_key(name));
         let goes = |name: &&String| match self.services.as_slice() {
-            [] => invocation.is_only_named() || !files.disabled_services.contains_key(*name),
+            [] => invocation.is_only_named() || !is_disabled(name),
             named => named.contains(name),
         };
-        let has_hook = |name: &String| {
-            let service = files.services.get(name).or_else(|| files.disabled_services.get(name));
-            service.is_some_and(|service| !service.pre_stop.is_empty())
-        };
         let services: BTreeSet<_> = view.project.services.keys().filter(goes).cloned().collect();
-        if invocation.dry_run || !services.iter().any(has_hook) {
+        if invocation.dry_run || !services.iter().any(|name| has_pre_stop(name, view, files)) {
             return Ok(());
         }
 
@@ -297,6 +295,13 @@ impl Down {
         let all = files.services.iter().chain(inactive).filter(|(name, _)| is_named(name));
         all.map(|(_, service)| deploy::images::image_name(files, service)).collect()
     }
+}
+
+/// For a service that an earlier release has deployed, only the files know this.
+fn has_pre_stop(name: &str, view: &ProjectView, files: Option<&Project>) -> bool {
+    let written = files.and_then(|all| all.services.get(name).or(all.disabled_services.get(name)));
+    view.project.services.get(name).is_some_and(|stored| stored.has_pre_stop)
+        || written.is_some_and(|service| !service.pre_stop.is_empty())
 }
 
 /// Tools tell by these events whether `down -v` has done anything.

@@ -217,6 +217,8 @@ networks: {default: {labels: {size: '${SIZE:-1}'}}}";
         "compose stop",
         &[r#"{"error":true,"message":"stays-web-1: pre_stop exited with 1"#],
     );
+    project.shell("compose start");
+    project.fails("cd /; compose -p stays down", &["Nothing was removed"]);
     project.shell("compose down");
 
     // The host keeps trying to start this one.

@@ -115,6 +115,7 @@ impl Draft<'_> {
 
         self.template.post_start = self.hooks("post_start", post_start)?;
         self.template.pre_stop = self.hooks("pre_stop", pre_stop)?;
+        self.record.has_pre_stop = !pre_stop.is_empty();
         // The hooks have a grace period of their own.
         let periods = if pre_stop.is_empty() { 1 } else { 2 };
         self.record.stop_seconds = grace.unwrap_or(STOP_SECONDS).saturating_mul(periods);

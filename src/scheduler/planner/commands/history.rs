@@ -55,6 +55,8 @@ pub fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
         image: Image::default(),
         credentials: None,
         variables: None,
+        // Earlier releases don't set this, and the template has the hook.
+        has_pre_stop: false,
         tree_contents: BTreeMap::new(),
         ..defined(service)
     };

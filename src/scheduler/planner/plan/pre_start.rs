@@ -1,7 +1,8 @@
 //! Chooses the copy whose host runs the steps of `pre_start`, and holds the other copies back until it has started.
 //!
 //! As in Docker Compose, the steps run once for a service, and only if no copy of its present version runs. So they
-//! run for a new version and after `stop`, but not for a further copy or a restart.
+//! run for a new version and after `stop`, but not for a further copy or a restart. Nor do they run in a
+//! rollback, because an old migration can't undo a new one.
 
 use fleet_types::{Goal, Service, Standing, Wanted};
 
@@ -23,7 +24,7 @@ pub(super) enum PreStart<'a> {
 
 impl<'a> PreStart<'a> {
     pub(super) fn of(view: &PlanningView<'a>, name: &str, service: &Service) -> Self {
-        if !service.has_pre_start || service.goal != Goal::Running {
+        if !service.has_pre_start || service.goal != Goal::Running || service.is_restoring {
             return Self::Done;
         }
 

@@ -46,6 +46,17 @@ fn the_steps_run_once_for_a_version_and_after_a_stop() {
 }
 
 #[test]
+fn a_rollback_runs_no_step_of_the_old_version() {
+    let mut fleet = Fleet::new(2);
+    fleet.up(&web(1, 2));
+    let first = fleet.project().services["web"].template.clone();
+    fleet.up(&web(2, 2));
+    assert_eq!(runs(&mut fleet, &Change::Rollback(None)), 0);
+    assert_eq!(fleet.project().services["web"].template, first);
+    assert_eq!(runs(&mut fleet, &Fleet::deployment(&web(3, 2))), 1);
+}
+
+#[test]
 fn no_other_copy_starts_after_a_step_has_failed() {
     let mut fleet = Fleet::new(1);
     fleet.submit(&Fleet::deployment(&web(1, 2)));

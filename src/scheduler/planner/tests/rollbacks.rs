@@ -89,3 +89,12 @@ fn a_rollback_names_all_that_it_removes() {
     ];
     assert_eq!(roll_back(&mut fleet), expected);
 }
+
+#[test]
+fn the_first_mark_of_a_pre_stop_is_no_new_version() {
+    let mut fleet = Fleet::new(1);
+    fleet.up(&serde_json::json!({"web": {}}));
+    fleet.up(&serde_json::json!({"web": {"has_pre_stop": true}}));
+    assert!(fleet.project().services["web"].has_pre_stop);
+    assert_eq!(fleet.project().history.len(), 1);
+}

@@ -143,6 +143,9 @@ pub struct Service {
     /// Whether its template has steps of `pre_start`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_pre_start: bool,
+    /// Whether its template has a `pre_stop`, so that `down` knows that without the files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_pre_stop: bool,
     /// Why a copy must not run beside its replacement, in a few words for the user.
     pub exclusive: Option<String>,
     /// Whether a copy may use its storage together with its replacement (`order: start-first`).
