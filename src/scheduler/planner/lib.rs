@@ -45,5 +45,5 @@ pub mod what_if;
 
 pub use check::{Violation, check};
 pub use feasibility::{check_feasible, may_be_infeasible};
-pub use plan::{Plan, User, dry_run, find_losses, log_transfer, plan, users};
+pub use plan::{Plan, Slowdown, User, dry_run, find_losses, log_transfer, plan, users};
 pub use reasons::WhyWait;

@@ -9,6 +9,12 @@ pub const LEASE_TTL: Duration = Duration::from_secs(3);
 pub const LOSS_DELAY: Duration = Duration::from_millis(2400);
 /// The same for a host whose containers may still run, because only its agent or its Engine has stopped.
 pub const ABSENCE_DELAY: Duration = Duration::from_mins(1);
+/// If so many hosts are silent at once, the leader gives them up in steps.
+pub const MANY_SILENT_HOSTS: usize = 3;
+/// The time before each of these steps, in which living hosts can come back. Kubernetes has the same by default.
+pub const LOSS_STEP: Duration = Duration::from_secs(10);
+/// A step gives up one host, or one of so many in a larger fleet.
+pub const HOSTS_FOR_A_LOSS: usize = 100;
 /// A host stops its singletons this long after its last renewal, or after the start of its agent.
 pub const SINGLETON_PATIENCE: Duration = Duration::from_secs(10);
 /// How long after the end of a lease a singleton is replaced, besides its grace period. This covers the

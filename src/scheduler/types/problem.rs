@@ -5,6 +5,7 @@ use std::fmt;
 use jiff::Timestamp;
 use units::size;
 
+use crate::limits::LOSS_STEP;
 use crate::sample::Disk;
 use crate::summary::Trouble;
 use crate::volumes::Kind;
@@ -22,6 +23,8 @@ pub enum Problem {
     NoLeader,
     /// So many hosts are gone at once that the planner moves nothing.
     HostsVanished { hosts: Vec<String> },
+    /// So many hosts are silent at once that the leader gives them up in steps.
+    MovesSlowed { hosts: Vec<String>, a_step: usize },
     /// The controller has failed at something, such as the copy of an image.
     ControllerError { project: String, error: String },
     /// A host has failed at something that concerns no single container.
@@ -143,6 +146,7 @@ impl Problem {
             | Self::PortClosed { project, .. } => Some(project),
             Self::NoLeader
             | Self::HostsVanished { .. }
+            | Self::MovesSlowed { .. }
             | Self::DiskFull { .. }
             | Self::VolumesHeld { .. }
             | Self::Backup { .. }
@@ -173,6 +177,14 @@ impl fmt::Display for Problem {
                 "{} hosts have vanished together, so no container moves: {}. If a host is gone for \
                  long, \"portolan node drain HOST\" moves its containers",
                 hosts.len(),
+                hosts[..hosts.len().min(HOSTS_MAX)].join(", ")
+            ),
+            Self::MovesSlowed { hosts, a_step } => write!(
+                f,
+                "{} hosts are silent at once, so containers move slowly, from {a_step} of them every {} s: {}. \
+                 If a host is gone for long, \"portolan node drain HOST\" moves its containers at once",
+                hosts.len(),
+                LOSS_STEP.as_secs(),
                 hosts[..hosts.len().min(HOSTS_MAX)].join(", ")
             ),
             Self::ControllerError { error, .. } => f.write_str(error),

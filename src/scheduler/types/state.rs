@@ -6,6 +6,7 @@ use std::time::Duration;
 use record::{Raw, Record};
 
 use crate::keys;
+use crate::limits::HOSTS_FOR_A_LOSS;
 use crate::load::{Demand, Occasion};
 use crate::records::{
     Assignment, Attribute, DataHome, Host, HostSettings, Journal, Loss, Options, Progress, Project,
@@ -195,17 +196,30 @@ impl State {
         self.live.contains(host) || self.hosts.get(host).is_some_and(|record| record.is_away)
     }
 
+    /// The hosts that have lost their leases without a word, and that the leader has not given up yet.
+    pub fn silent_hosts(&self) -> Vec<&str> {
+        let is_silent = |host: &&str| {
+            self.standing(host) == Standing::Down
+                && !self.is_unattended(host)
+                && !self.is_drained(host)
+        };
+        self.hosts.keys().map(String::as_str).filter(is_silent).collect()
+    }
+
     /// The hosts whose containers are left alone because too many have vanished; empty if there are few.
     pub fn vanished_together(&self) -> Vec<&str> {
         let counts =
             |host: &&String| !self.is_drained(host) && self.standing(host) != Standing::Lost;
-        let all: Vec<_> = self.hosts.keys().filter(counts).collect();
-        let is_silent =
-            |host: &&&String| self.standing(host) == Standing::Down && !self.is_unattended(host);
-        let silent: Vec<_> = all.iter().filter(is_silent).map(|host| host.as_str()).collect();
-        let (count, all) = (silent.len(), all.len());
+        let all = self.hosts.keys().filter(counts).count();
+        let silent = self.silent_hosts();
+        let count = silent.len();
         let are_many = count >= 3 && count * 10 > all * 3 || count >= 2 && count * 2 > all;
         if are_many { silent } else { Vec::new() }
+    }
+
+    /// How many hosts the leader gives up in one step, while many are silent.
+    pub fn losses_a_step(&self) -> usize {
+        (self.hosts.len() / HOSTS_FOR_A_LOSS).max(1)
     }
 
     /// What containers may reserve on a host.

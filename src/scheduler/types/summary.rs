@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::MANY_SILENT_HOSTS;
 use crate::outcome::LastDeployment;
 use crate::problem::{IngressProblem, Problem};
 use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Restart, Service, Wanted};
@@ -133,11 +134,7 @@ impl Summary {
         for (name, project) in &state.projects {
             summary.deployments.extend(project.last_deployment().map(|last| (name.clone(), last)));
         }
-        let vanished = state.vanished_together();
-        if !vanished.is_empty() && !state.assignments.is_empty() {
-            let hosts = vanished.into_iter().map(str::to_owned).collect();
-            problems.push(Problem::HostsVanished { hosts });
-        }
+        problems.extend(silent_hosts(state));
         problems.extend(crate::primaries::problems(state).take(PROBLEMS_MAX / 2));
         problems.extend(homes_down(state).take(PROBLEMS_MAX / 4));
         problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
@@ -222,6 +219,22 @@ impl Summary {
                 });
             }
         }
+    }
+}
+
+/// Why the containers of silent hosts move slowly, or not at all.
+fn silent_hosts(state: &State) -> Option<Problem> {
+    if state.assignments.is_empty() {
+        return None;
+    }
+
+    let hosts: Vec<_> = state.silent_hosts().into_iter().map(str::to_owned).collect();
+    if !state.vanished_together().is_empty() {
+        Some(Problem::HostsVanished { hosts })
+    } else if hosts.len() >= MANY_SILENT_HOSTS {
+        Some(Problem::MovesSlowed { hosts, a_step: state.losses_a_step() })
+    } else {
+        None
     }
 }
 

@@ -64,3 +64,8 @@ pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
 pub(crate) fn is_routines_seed(seed: u64) -> bool {
     seed % 40 == 39
 }
+
+/// One in sixteen of those tests a larger fleet in which many hosts fall silent.
+pub(super) fn is_silence_seed(seed: u64) -> bool {
+    seed % 80 == 59
+}

@@ -46,6 +46,8 @@ pub(super) struct Delay {
 pub(super) struct LinkState {
     /// Until then, requests and answers are lost.
     pub cut_until: Option<Instant>,
+    /// Until then, requests wait in a queue.
+    pub stalled_until: Option<Instant>,
     /// Until then, the owner of the link stands still.
     pub paused_until: Option<Instant>,
     pub delay: Option<Delay>,
@@ -81,6 +83,10 @@ impl Link {
     }
 
     async fn exchange(&self, request: Request) -> Answer {
+        let stalled_until = self.state.lock().stalled_until;
+        if let Some(until) = stalled_until {
+            sleep_until(until).await;
+        }
         if !self.is_cut() {
             let is_transaction = matches!(&request, Request::Write(command) if matches!(codec::decode(command), Ok(Command::Txn(_))));
             let (delay, fence) = {

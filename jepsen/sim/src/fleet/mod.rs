@@ -7,7 +7,7 @@
 //!
 //! Some seeds have further `features`. Each of `autoscaling`, `copies`, `home`, `jobs` and `moves` has what drives its feature,
 //! and the oracle's rules for it. After the faults, such a seed fails unless its features work. `what_if` compares a
-//! forecast with the loss of a host. The seeds of `routines` have a project, an operator and a rule of their own.
+//! forecast with the loss of a host. The seeds of `routines` and of `silence` have projects and rules of their own.
 
 mod autoscaling;
 mod copies;
@@ -25,6 +25,7 @@ mod project;
 mod record;
 mod routines;
 mod scenario;
+mod silence;
 mod tunnels;
 mod wall_clock;
 mod what_if;

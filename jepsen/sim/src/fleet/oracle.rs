@@ -79,7 +79,7 @@ impl Oracle<'_> {
         None
     }
 
-    fn overlap(&self, service: &str) -> Option<String> {
+    pub(super) fn overlap(&self, service: &str) -> Option<String> {
         let mut pairs = self.of(service).zip(self.of(service).skip(1));
         let (one, next) =
             pairs.find(|(one, next)| one.ended.is_none_or(|(at, _)| at > next.started))?;

@@ -35,10 +35,7 @@ fn check_seeds(seeds: RangeInclusive<u64>, features: &[&str]) {
 
 #[test]
 fn seeds_1_to_10_pass_with_jobs_moves_and_a_lost_home() {
-    check_seeds(
-        1..=10,
-        &["homes_replaced", "job_runs", "volume_moves", "zookeeper_sessions_ended"],
-    );
+    check_seeds(1..=10, &["homes_replaced", "job_runs", "volume_moves"]);
 }
 
 #[test]
@@ -63,6 +60,12 @@ fn seeds_31_to_40_pass_with_autoscaling_jobs_moves_and_routines() {
             "zookeeper_sessions_ended",
         ],
     );
+}
+
+#[test]
+fn living_hosts_keep_their_containers_when_many_fall_silent() {
+    let outcome = run_seed(59);
+    assert!(outcome.contains(r#""wrong":[]"#) && outcome.contains("slow_steps"), "{outcome}");
 }
 
 /// The trace, operations, faults and verdict must be byte-identical in every run.

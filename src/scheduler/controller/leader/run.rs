@@ -1,6 +1,6 @@
 //! Becomes the leader, and plans for as long as that lasts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use base::time;
 use client::{Collection, Leadership, Lease, LeaseError, LeaseOptions, Outcome, Raw};
 use engines::Engines;
 use fleet_types::api::Action;
-use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE};
-use fleet_types::{Summary, Usage, keys};
+use fleet_types::limits::{LEASE_TTL, LOSS_STEP, RETRY_PAUSE};
+use fleet_types::{Loss, Summary, Usage, keys};
 use futures::future::BoxFuture;
-use planner::{Plan, check, find_losses, plan};
+use planner::{Plan, Slowdown, check, find_losses, plan};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::addresses::Addresses;
 use super::chores::Chores;
@@ -38,6 +38,8 @@ const TICK: Duration = Duration::from_millis(200);
 const IDLE_TICK: Duration = Duration::from_secs(2);
 /// How long the leader waits to see its own write. After a restore it never does.
 const ECHO_MAX: Duration = Duration::from_secs(5);
+/// The sums of the samples for the metrics take at most one part in so many of the time.
+const SUM_PAUSE_FACTOR: u32 = 200;
 
 /// The scheduler's part on a server. One server leads, and the others wait.
 pub struct Leader {
@@ -136,6 +138,7 @@ struct Term<'a> {
     spare_images: SpareImages,
     addresses: Addresses,
     timers: Timers,
+    slowdown: Slowdown,
     outcomes: Outcomes,
     incidents: IncidentLog,
     ingress: Lead,
@@ -145,6 +148,8 @@ struct Term<'a> {
     timed: BTreeSet<String>,
     /// Whether the summary has all changes.
     is_counted: bool,
+    /// Before this time, the samples are not summed up again.
+    next_sum: Instant,
 }
 
 impl<'a> Term<'a> {
@@ -160,12 +165,14 @@ impl<'a> Term<'a> {
             spare_images: SpareImages::new(leader.engines.clone()),
             addresses: Addresses::new(leader.admin.networks.clone()),
             timers: Timers::new(),
+            slowdown: Slowdown::default(),
             outcomes: Outcomes::default(),
             incidents: IncidentLog::default(),
             volumes: crate::volumes::Lead::new(leader.engines.clone()),
             files: crate::files::Lead::new(leader.engines.clone()),
             timed: BTreeSet::new(),
             is_counted: false,
+            next_sum: time::now(),
         }
     }
 
@@ -199,9 +206,15 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Follows a change of `State::samples`, which happens about once a second.
+    /// Follows a change of `State::samples`, which happens about once a second. A large fleet is summed up less often.
     fn samples_changed(&mut self) {
+        let began = time::now();
+        if began < self.next_sum {
+            return;
+        }
+
         let usage = Usage::of(&self.mirror.state);
+        self.next_sum = began + began.elapsed() * SUM_PAUSE_FACTOR;
         self.leader.summary.send_modify(|summary| {
             if let Some(summary) = summary {
                 summary.usage = usage;
@@ -232,7 +245,7 @@ impl<'a> Term<'a> {
         self.mirror.read_clock();
         self.timers.look(&mut self.mirror);
         self.mirror.dirty.extend(self.outcomes.take_due(time::now()));
-        let losses = find_losses(&self.mirror.state);
+        let losses = self.losses();
         let transfers = self.volumes.review(&self.mirror.state);
         self.mirror.dirty.extend(
             transfers
@@ -285,6 +298,23 @@ impl<'a> Term<'a> {
             tokio::time::sleep_until(began + took * 4).await;
         }
         Ok(has_writes)
+    }
+
+    /// The hosts that are given up in this round, and those that are back.
+    fn losses(&mut self) -> BTreeMap<String, Option<Loss>> {
+        let state = &self.mirror.state;
+        let was_slow = self.slowdown.is_on();
+        let mut losses = find_losses(state);
+        self.slowdown.limit(state, self.timers.elapsed(), &mut losses);
+
+        if self.slowdown.is_on() && !was_slow {
+            tracing::warn!(
+                silent = state.silent_hosts().len(),
+                "many hosts are silent at once; containers move from at most {} of them every {LOSS_STEP:?}",
+                state.losses_a_step()
+            );
+        }
+        losses
     }
 
     fn plans(&mut self) -> Vec<Plan> {

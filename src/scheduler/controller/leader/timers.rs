@@ -30,6 +30,11 @@ impl Timers {
         Self { demands, occasions, due, began, next_look: began }
     }
 
+    /// The time since this leader began.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
     /// Prepares the state for a round of plans.
     pub(super) fn look(&mut self, Mirror { state, dirty, .. }: &mut Mirror) {
         let now = time::now();

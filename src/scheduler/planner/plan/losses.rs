@@ -2,11 +2,13 @@
 //!
 //! If many hosts vanish together, the cause is more likely the network or the servers than the hosts. To
 //! move their containers would overload the others, so nothing moves until they are back or an
-//! administrator drains them.
+//! administrator drains them. If only several are silent, they are given up in steps ([`Slowdown`]).
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use fleet_types::limits::{ABSENCE_DELAY, LOSS_DELAY};
+use fleet_types::limits::{ABSENCE_DELAY, LOSS_DELAY, LOSS_STEP, MANY_SILENT_HOSTS};
 use fleet_types::{Loss, Standing, State};
 
 /// The hosts that are lost now, and with `None` those that no longer are.
@@ -28,4 +30,62 @@ pub fn find_losses(state: &State) -> BTreeMap<String, Option<Loss>> {
         }
     }
     changes
+}
+
+/// Spreads the losses over time while many hosts are silent, because each move adds to the load that may have
+/// silenced them. It lasts for one more step afterwards, so that the last hosts can come back too.
+#[derive(Debug, Default)]
+pub struct Slowdown {
+    /// When many hosts were last silent; `None` if that is longer ago than a step.
+    many_silent_at: Option<Duration>,
+    /// When the wait for the next step began.
+    waits_since: Duration,
+}
+
+impl Slowdown {
+    /// Whether losses are being delayed.
+    pub fn is_on(&self) -> bool {
+        self.many_silent_at.is_some()
+    }
+
+    /// Takes the hosts that have to wait out of the result of [`find_losses`]. A drained host never waits.
+    /// `now` is the time since the leader began.
+    pub fn limit(
+        &mut self,
+        state: &State,
+        now: Duration,
+        losses: &mut BTreeMap<String, Option<Loss>>,
+    ) {
+        self.look(state, now);
+        if !self.is_on() {
+            return;
+        }
+
+        let down_for = |host: &str| state.down_for.get(host).copied().unwrap_or(Duration::ZERO);
+        let mut due: Vec<_> =
+            losses.extract_if(.., |host, loss| loss.is_some() && !state.is_drained(host)).collect();
+        due.retain(|(host, _)| down_for(host) >= LOSS_STEP);
+        if due.is_empty() || now < self.waits_since + LOSS_STEP {
+            return;
+        }
+
+        due.sort_by_key(|(host, _)| Reverse(down_for(host)));
+        losses.extend(due.into_iter().take(state.losses_a_step()));
+        self.waits_since = now;
+    }
+
+    fn look(&mut self, state: &State, now: Duration) {
+        self.many_silent_at.take_if(|at| now >= *at + LOSS_STEP);
+        if state.down_for.is_empty() {
+            return;
+        }
+
+        let is_paused = !state.vanished_together().is_empty();
+        if is_paused {
+            self.waits_since = now;
+        }
+        if is_paused || state.silent_hosts().len() >= MANY_SILENT_HOSTS {
+            self.many_silent_at = Some(now);
+        }
+    }
 }

@@ -61,7 +61,7 @@ pub use draft::Plan;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use dry_run::carry_out;
 pub use dry_run::dry_run;
-pub use losses::find_losses;
+pub use losses::{Slowdown, find_losses};
 pub use planner::plan;
 #[cfg(test)]
 pub(crate) use view::mix;
