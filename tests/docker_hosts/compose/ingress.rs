@@ -103,6 +103,7 @@ fn https_takes_one_line_and_no_connection_is_dropped() {
     story.loads_go_on();
     story.no_request_has_failed();
     story.a_reload_keeps_the_websocket();
+    story.a_booting_host_does_not_claim_to_serve();
     story.failed_order_and_end();
 }
 
@@ -317,6 +318,24 @@ impl<'a> Story<'a> {
         let current = || self.shop.shell(&serial).stdout;
         wait_until("the certificate is renewed", seconds(40), current, |now| *now != first);
         assert_eq!(self.authority.counts(), [2, 2], "the next leader continues the order");
+    }
+
+    /// As after a boot, the agent starts beside an Engine that takes its time. The leader goes by the host's report.
+    fn a_booting_host_does_not_claim_to_serve(&self) {
+        let has_names = format!(
+            r#"portolan snapshot save /run/all.snap >/dev/null
+               zcat /run/all.snap | tr -cd '[:graph:]' | grep -oP 'sched/served/{}.*?"names":\K..' | head -n 1"#,
+            name(self.entry)
+        );
+        self.third.wait_for_text(&has_names, "{\"", seconds(10));
+
+        self.entry.stop_agent();
+        self.entry.run("docker stop -t 0 portolan-ingress; kill -STOP $(</run/docker.pid)");
+        self.entry.restart_agent();
+        self.third.wait_for_text(&has_names, "{}", seconds(20));
+
+        self.entry.run("kill -CONT $(</run/docker.pid)");
+        self.third.wait_for_text(&has_names, "{\"", seconds(60));
     }
 
     fn failed_order_and_end(&self) {

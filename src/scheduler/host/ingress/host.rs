@@ -89,6 +89,10 @@ impl EntryHost {
             tracing::warn!(%error, "Caddy may use addresses that the kernel no longer balances");
         }
         watcher.next().await;
+        if !watcher.records().is_empty() {
+            drop(timeout(LOOK_INTERVAL, keeper.withdraw_old_report()).await);
+        }
+
         loop {
             let Ok(orders) = orders(&watcher) else {
                 tracing::warn!("a newer version wrote the routes; Caddy keeps those that it has");
@@ -339,6 +343,18 @@ impl<'a> Keeper<'a> {
         let path = self.host.folder.clone();
         Ok(on_disk(move || if path.exists() { std::fs::remove_dir_all(path) } else { Ok(()) })
             .await?)
+    }
+
+    /// Takes a report from before a boot back, unless Caddy answers. The first pass may take long, and the leader would
+    /// lead visitors to this host meanwhile.
+    async fn withdraw_old_report(&mut self) -> Result<(), StoreError> {
+        if running_setup().await.is_some() {
+            return Ok(());
+        }
+
+        let reports = store::records::<Served>(&self.host.client, keys::SERVED);
+        let Some(last) = reports.get(&self.host.name).await? else { return Ok(()) };
+        self.report(Some(Served { names: BTreeMap::new(), ..last.value })).await
     }
 
     /// Takes the report of a missing image back at once, because a busy host needs long for the rest of its pass.
