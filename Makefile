@@ -27,7 +27,7 @@ test: setup ## functions, the simulation, processes and real clients: FILTER
 test-hosts: setup ## as root: Docker hosts, the browser, installed clients, earlier releases: FILTER
 	.ci/test hosts
 
-test-release: setup ## as root, after `make release`: virtual machines, other systems, older upgrades: FILTER, SYSTEMS
+test-release: setup ## as root, on the files of `make release`: virtual machines, other systems, upgrades: FILTER, SYSTEMS
 	.ci/test release
 
 lint: setup ## all linters; they change no file
@@ -49,7 +49,7 @@ package: build ## Debian packages in target/package
 image: build ## a container image for `docker load`, in target/package
 	.ci/image "$(BUILT)/release/portolan"
 
-release: setup ## deb, rpm and tar for amd64 and arm64, optimized as a whole, in target/dist: PROFILE
+release: setup ## deb, rpm and tar, optimized as a whole, and the client, in target/dist: PROCESSORS, PROFILE
 	.ci/release
 
 docs: setup ## the generated parts of the pages below docs/

@@ -144,8 +144,18 @@ mod before_release {
     }
 
     #[test]
-    fn setup_with_an_upgrade() {
+    fn setup_with_an_upgrade_from_the_last_release() {
         run("tests/hosts/setup", &[("PART", "upgrade")]);
+    }
+
+    #[test]
+    fn setup_with_an_upgrade_from_2b8c2bd() {
+        run("tests/hosts/setup", &[("PART", "upgrade"), ("OLD_RELEASE", "2b8c2bd")]);
+    }
+
+    #[test]
+    fn the_tutorial_needs_only_the_files_of_the_release() {
+        run("tests/hosts/tutorial", &[]);
     }
 
     #[test]
