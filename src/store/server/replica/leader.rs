@@ -73,6 +73,9 @@ async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
     // The duties run concurrently: a membership change may wait for a majority, and must not delay
     // the expiries in that time.
     tokio::select! {
+        biased;
+        // First, so that no duty of this term proposes in a later one. An error means that Raft has stopped.
+        _ = lost => {}
         () = timekeeper.run_clock(term) => {}
         () = timekeeper.expire_and_tick() => {}
         () = autopilot::watch_servers(inner) => {}
@@ -81,8 +84,6 @@ async fn lead(inner: &Arc<Inner>, has_autopilot: bool) {
         () = keep_spaces(inner) => {}
         () = free_abandoned_restores(inner) => {}
         () = keep_identities(inner), if has_autopilot => {}
-        // An error means that Raft has stopped.
-        _ = lost => {}
     }
     tracing::info!(term, "this server no longer leads");
 }

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::model::{
     ClusterTime, Command, Feature, Renewal, ServerConditions, ServerHealth, Session, SessionId,
@@ -141,6 +142,11 @@ impl Inner {
         if !self.still_leads().await {
             return LeaderResponse::NotLeader;
         }
+        // This may be Raft's thread, which must not wait behind a writer that waits for a long read.
+        while self.view.is_being_written() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+
         let Some(session) = self.view.session(id) else { return LeaderResponse::Renewed(None) };
         let now = self.clock.now(self.view.clock());
         self.note_lateness(&session, now);
