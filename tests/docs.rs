@@ -88,6 +88,13 @@ fn the_table_of_contents_lists_every_page() {
 }
 
 #[test]
+fn the_page_of_figures_has_at_most_150_lines_and_one_plot() {
+    let page = read("docs/performance.md");
+    assert!(page.lines().count() <= 150, "move commands and methods to docs/benchmarks.md");
+    assert_eq!(page.matches("![").count(), 1);
+}
+
+#[test]
 fn the_readme_has_at_most_120_lines() {
     let lines = read("README.md").lines().count();
     assert!(lines <= 120, "README.md has {lines} lines: move details to a page below docs/");
