@@ -86,7 +86,7 @@ impl Status {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \
                      \"portolan catalog instances\" lists them.\n\
-                     Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\".",
+                     Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\" on a host.",
                 )?;
             }
             if report.leader().is_some() && super::network::exists_any(&api).await {
@@ -213,7 +213,7 @@ mod tests {
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
             WARNING   host h1 is warning, check \"disk\": 90 % full\n\
             DNS leaves out critical services, and those of lost hosts. \"portolan catalog instances\" lists them.\n\
-            Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\".\n";
+            Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\" on a host.\n";
         assert_eq!((code, out.as_str()), (2, want));
     }
 

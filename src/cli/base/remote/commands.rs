@@ -49,7 +49,9 @@ impl Context {
                     return console.fail(NAME_RULE);
                 }
                 if contexts.address(name).is_ok() {
-                    return console.fail(format_args!("The context {name} exists already"));
+                    return console.fail(format_args!(
+                        "The context {name} exists already. To name other servers, run \"portolan context rm {name}\" first."
+                    ));
                 }
                 addresses.iter().map(String::as_str).try_for_each(check_address)?;
                 contexts.set(name, addresses);

@@ -192,7 +192,7 @@ async fn remove(
     let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
     let host: Host = answer.context("Error removing the host")?.json()?;
     console.print(format_args!(
-        "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" prints the line.",
+        "Removed {}. The gossip key and the join line are new: \"portolan cluster token\" on a server prints the line.",
         host.shown()
     ))?;
 

@@ -70,7 +70,9 @@ impl Waiter<'_, '_, '_> {
             }
             let reason = format!("{error:#}");
             if began.elapsed() > QUIET_TIME && reason != shown {
-                self.dialog.print(format_args!("Waiting, because {reason}"))?;
+                let seconds = self.timeout.saturating_sub(began.elapsed()).as_secs();
+                self.dialog
+                    .print(format_args!("Waiting for up to {seconds} s, because {reason}"))?;
                 shown = reason;
             }
             sleep(PAUSE).await;

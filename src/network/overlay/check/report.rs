@@ -122,8 +122,8 @@ impl CheckReport {
         let problems = silent.into_iter().map(|host| {
             let cure = if is_down(host) {
                 format!(
-                    "If {host} runs, \"portolan status\" there says why. Otherwise start it, or forget it \
-                     with \"portolan force-leave {host}\"."
+                    "If {host} runs, \"portolan status\" there says why. Otherwise start it, or remove it with \
+                     \"portolan node rm {host}\". A cluster that is not secure has \"portolan force-leave {host}\" for that."
                 )
             } else {
                 format!("{host} has just failed, or its agent is overloaded or too old: see its log.")

@@ -146,7 +146,10 @@ impl Docker {
         if matches!(error, RuntimeError::Failed(_)) {
             self.remove_files(identity, Vec::new()).await?;
         }
-        let why = format!("a container that Portolan did not start has the name {name}; remove it");
+        let why = format!(
+            "a container of another program, or from before the host has joined, has the name {name}; \
+             \"docker rm -f {name}\" on that host removes it"
+        );
         Err(if is_taken { RuntimeError::Failed(why) } else { error })
     }
 
