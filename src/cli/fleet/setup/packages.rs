@@ -89,7 +89,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let load =
             || Packages::new(Some(folder.path())).load("p.deb").map(|found| found.is_verified);
-        assert!(load().unwrap_err().to_string().contains("-packages"));
+        assert!(load().unwrap_err().to_string().contains("folder of the release"));
         fs::write(folder.path().join("p.deb"), "abc").unwrap();
         assert!(!load().unwrap());
         let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
