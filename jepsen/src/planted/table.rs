@@ -322,7 +322,7 @@ pub const BUGS: &[Bug] = &[
         description: "a server votes right after its start, before it can know that its disk was set back",
         files: "raft/src/liveness/voter.rs",
         symptom: "acknowledged write lost",
-        expected: &[Layer::Simulation],
+        expected: &[Layer::Unit],
     },
     Bug {
         number: "B44",

@@ -216,3 +216,49 @@ fn candidate(request: &VoteRequest<Types>) -> Candidate {
     let VoteRecord { term, node, .. } = types::vote_record(&request.vote);
     Candidate { node, term, last: request.last_log_id.map(types::position) }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::healing::{DataFolder, Storage};
+    use crate::options::Options;
+    use crate::types::Position;
+
+    async fn just_started() -> Voter {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new(1, "test", dir.path());
+        let storage =
+            Storage::open(&options, DataFolder::of_node(dir.path()), Ok(None)).await.unwrap();
+        let wal = storage.wal.clone();
+        storage.close().await;
+
+        tokio::time::pause();
+        let refill = Refill::new(None, wal.clone(), watch::channel(Position::default()).1);
+        Voter::new(1, wal.clone(), Contacts::new(&options, wal), refill)
+    }
+
+    fn with_log_up_to(index: u64) -> VoteRequest<Types> {
+        let vote = types::vote(VoteRecord { term: 2, node: 2, committed: false });
+        VoteRequest::new(vote, Some(types::log_id(LogPosition { term: 1, index })))
+    }
+
+    #[tokio::test]
+    async fn after_a_start_no_vote_is_given_while_a_leader_may_show_a_loss() {
+        let voter = just_started().await;
+        assert!(!voter.admits(&with_log_up_to(5)));
+
+        tokio::time::advance(voter.contacts.timeouts().first_heartbeat()).await;
+        assert!(voter.admits(&with_log_up_to(5)));
+    }
+
+    #[tokio::test]
+    async fn without_a_leader_only_the_longest_log_gets_a_vote_at_once() {
+        let voter = just_started().await;
+        voter.all_have_answered(Some(LogPosition { term: 1, index: 6 }));
+
+        assert!(!voter.admits(&with_log_up_to(5)));
+        assert!(voter.admits(&with_log_up_to(6)));
+    }
+}
