@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::model::Verification;
+use base::model::{Answer, Consistency, Query, ReadOptions, Verification};
 use tokio::time::sleep;
 
 use crate::check;
@@ -55,8 +55,13 @@ pub(crate) async fn check_odd_replica(
     sleep(Duration::from_secs(6)).await;
 
     let verified = verify(shared).await?;
-    if !matches!(&verified.found[..], [finding] if finding.server == name(odd)) {
-        return Err(format!("server {odd} has lost a key, but: {verified:?}"));
+    match &verified.found[..] {
+        [finding] if finding.server == name(odd) => {
+            *nemesis.counts.entry("odd_replicas_found".to_owned()).or_default() += 1;
+        }
+        // A leader that keeps few entries sends a snapshot, which replaces the odd data before it is compared.
+        [] if has_key(shared, odd).await => {}
+        _ => return Err(format!("server {odd} has lost a key, but: {verified:?}")),
     }
 
     sleep(Duration::from_secs(1)).await;
@@ -64,4 +69,16 @@ pub(crate) async fn check_odd_replica(
     check::wait_until_converged(shared, PATIENCE).await?;
     sleep(Duration::from_secs(2)).await;
     check_findings(shared, nemesis).await
+}
+
+/// Whether a server's own data has [`KEY`].
+async fn has_key(shared: &SharedState, server: u64) -> bool {
+    let mut running = shared.running_servers().into_iter();
+    let Some((_, (replica, _))) = running.find(|(number, _)| *number == server) else {
+        return false;
+    };
+
+    let own = ReadOptions { consistency: Consistency::Stale, ..ReadOptions::default() };
+    let read = replica.read(Query::Kv(KEY.to_owned()), own).await;
+    read.is_ok_and(|read| matches!(&*read.answer, Answer::Kv(entries) if !entries.is_empty()))
 }

@@ -96,10 +96,18 @@ fn a_bare_majority_elects_a_leader_in_time() {
 }
 
 #[test]
+fn the_comparison_finds_a_replica_that_has_lost_a_key() {
+    let outcome = run_seed(7);
+    assert!(outcome.contains("odd_replicas_found"), "{outcome}");
+}
+
+#[test]
 fn rare_coincidences_pass() {
     for (seed, what) in [
+        (277, "a snapshot heals an odd replica before the comparison"),
         (757, "an odd replica is reported once, although two comparisons find it"),
         (1957, "a snapshot stays, although the write of the superblock fails"),
+        (2203, "a snapshot takes an odd replica past the comparison's mark"),
         (2254, "a container that crashes during its restart is started"),
     ] {
         let outcome = run_seed(seed);
