@@ -21,6 +21,15 @@ services:
     ports: ['${PORT:-8080}:80']
     deploy: {placement: {constraints: ['node.hostname == ${ON:-h2}']}}
 ";
+const NAMED: &str = "
+services:
+  web:
+    image: box:1
+    init: true
+    command: httpd -f
+    container_name: taken
+    deploy: {placement: {constraints: [node.hostname == h2]}}
+";
 /// With `EXITS`, the first run of a container fails.
 const FLAKY: &str = "
 services:
@@ -65,7 +74,10 @@ fn exit_codes_and_status_are_true() {
     start_cluster(&[h1, h2], 1);
     std::thread::scope(|scope| {
         scope.spawn(|| fail_a_migration(&Project::new(h1, "migrated", MIGRATED)));
-        scope.spawn(|| take_a_port(&Project::new(h1, "published", PUBLISHED)));
+        scope.spawn(|| {
+            take_a_port(&Project::new(h1, "published", PUBLISHED));
+            take_a_name(&Project::new(h1, "named", NAMED), h2);
+        });
         scope.spawn(|| {
             Project::new(h1, "flaky", FLAKY).shell(
                 "compose up -d --wait; EXITS=once compose up -d; compose exec -T web test -e /again",
@@ -105,6 +117,17 @@ fn take_a_port(app: &Project<'_>) {
         "PORT=8081 compose -p third up -d",
         &[closed, "8081/tcp is in use by another program"],
     );
+}
+
+/// The container that has the name may hold someone's data, so the advice must keep it.
+fn take_a_name(app: &Project<'_>, host: &Host) {
+    let advice = "docker rename taken taken-old";
+    host.run("docker create --name taken box:1 true");
+    app.fails("compose up -d", &["a container of another program", advice]);
+
+    host.run(advice);
+    app.shell("compose up -d --wait");
+    host.run("docker inspect taken taken-old");
 }
 
 fn start_slowly(app: &Project<'_>, host: &Host) {

@@ -148,7 +148,7 @@ impl Docker {
         }
         let why = format!(
             "a container of another program, or from before the host has joined, has the name {name}; \
-             \"docker rm -f {name}\" on that host removes it"
+             on that host, \"docker rename {name} {name}-old\" frees the name and keeps the container"
         );
         Err(if is_taken { RuntimeError::Failed(why) } else { error })
     }
