@@ -26,6 +26,8 @@ pub(super) struct Host {
     pub(super) facts: Facts,
     /// The user who has logged in, unless that is root.
     pub(super) user: Option<String>,
+    /// What sudo has last been told here, so that nobody has to wait at the terminal while the host reboots.
+    password: Option<String>,
 }
 
 impl Host {
@@ -33,7 +35,7 @@ impl Host {
         let login = destination.as_ref().map_or("this machine".to_owned(), ToString::to_string);
         let shell = Shell::open(destination.as_ref()).await;
         let shell = shell.with_context(|| failure(&login, "log in"))?;
-        Ok(Self { destination, login, shell, facts: Facts::default(), user: None })
+        Ok(Self { destination, login, shell, facts: Facts::default(), user: None, password: None })
     }
 
     /// Becomes root, and reads the facts.
@@ -58,12 +60,16 @@ impl Host {
         Ok(())
     }
 
-    async fn become_root(&mut self, dialog: &Dialog<'_, '_>) -> Result<()> {
+    pub(super) async fn become_root(&mut self, dialog: &Dialog<'_, '_>) -> Result<()> {
         if self.shell.define("id -u").await? == "0" {
             return Ok(());
         }
         self.user = Some(self.shell.define("id -un").await?);
-        let became = self.shell.become_root(|tries| dialog.password(&self.login, tries)).await;
+        let password = |tries| match &self.password {
+            Some(known) if tries == 0 => Ok(known.clone()),
+            _ => Ok(self.password.insert(dialog.password(&self.login, tries)?).clone()),
+        };
+        let became = self.shell.become_root(password).await;
         became.map_err(|error| {
             anyhow!("{error:#}\nLog in as root, or as a user who may run \"sudo sh\" without a terminal.")
         })

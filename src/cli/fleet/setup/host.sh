@@ -211,6 +211,9 @@ boot_id() { cat /proc/sys/kernel/random/boot_id; }
 
 # The delay lets the caller get the answer.
 reboot_soon() { systemd-run --quiet --collect --on-active=1 --timer-property=AccuracySec=100ms systemctl reboot; }
+agent_has_started() { systemctl is-active --quiet portolan; }
+# Docker's start ends when it has started the containers again.
+docker_is_starting() { systemctl list-jobs --no-legend docker.service | grep -q docker; }
 
 # Prints the output of a command, and then its errors. The exit code is dropped, because `status` has one for each urgency.
 ask() { # ARGUMENT...

@@ -181,6 +181,7 @@ impl Turns<'_, '_, '_> {
         self.waiter.until_ready(self.logins.server(), &Expectation::default()).await?;
         dialog.print(format_args!("{name}: reboot"))?;
         restart_machine(self.logins.of(member)?, self.waiter).await?;
+        self.waiter.until(self.logins.of(member)?, has_started).await?;
         self.logins.server().reconnect(dialog).await?;
         self.waiter
             .until(self.logins.server(), async |server| is_back(server, member).await)
@@ -314,10 +315,24 @@ async fn restart_machine(host: &mut Host, waiter: Waiter<'_, '_, '_>) -> Result<
             && boot != earlier
         {
             host.shell = shell;
-            return Ok(());
+            return host.become_root(waiter.dialog).await;
         }
     }
     bail!("{} is not back: ssh to {destination} reaches no host that has rebooted", host.name())
+}
+
+/// Asks the host itself. After a quick boot, the others have not missed it, and still have its reports from before.
+async fn has_started(host: &mut Host) -> Result<()> {
+    let name = host.name().to_owned();
+    let agent = host.shell.run(&["agent_has_started"]).await?.success();
+    ensure!(
+        agent.is_ok(),
+        "the agent of {name} has not started. See \"journalctl -u portolan\" there"
+    );
+
+    let docker = host.shell.run(&["docker_is_starting"]).await?.success();
+    ensure!(docker.is_err(), "Docker on {name} is still starting");
+    Ok(())
 }
 
 async fn is_back(server: &mut Host, member: &Member) -> Result<()> {

@@ -102,7 +102,7 @@ impl Shell {
     /// Replaces the shell with one of root. `password` is called whenever sudo asks, with the number of earlier tries.
     pub(super) async fn become_root(
         &mut self,
-        password: impl Fn(usize) -> Result<String>,
+        mut password: impl FnMut(usize) -> Result<String>,
     ) -> Result<()> {
         let mark = &self.mark;
         let sudo = format!("exec sudo -S -p '{mark} password\n' sh -c 'echo {mark} 0; exec sh'");
