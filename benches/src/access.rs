@@ -53,6 +53,7 @@ static IDENTITY: LazyLock<CertifiedKey<KeyPair>> = LazyLock::new(|| {
 static CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     roots.add(IDENTITY.cert.der().clone()).expect("the certificate is valid");
+    #[expect(deprecated, reason = "the servers use ring too")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().expect("ring has these versions");

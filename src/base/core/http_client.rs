@@ -6,6 +6,6 @@ use reqwest::{Client, ClientBuilder};
 /// default, reqwest would read the authorities of the host for each client, and fail if there are none.
 pub fn builder() -> ClientBuilder {
     // An error means that a provider is installed already.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crate::crypto::provider().install_default());
     Client::builder().no_proxy().tls_certs_only([])
 }

@@ -7,6 +7,7 @@ pub mod atomic_file;
 pub mod capacity;
 pub mod config_error;
 pub mod container_naming;
+pub mod crypto;
 pub mod docker_engine;
 pub mod encoding;
 pub mod environment;

@@ -82,7 +82,7 @@ fn configure(
     own: CertificateDer<'static>,
     key: &PrivateKey,
 ) -> Option<(ClientConfig, ServerConfig)> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(base::crypto::provider());
     let (versions, mut roots) = ([&rustls::version::TLS13], RootCertStore::empty());
     roots.add(authority).ok()?;
     let roots = Arc::new(roots);

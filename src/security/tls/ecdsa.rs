@@ -43,7 +43,7 @@ static HASH_512: Hash = Hash { function: &SHA512, id: alg_id::ECDSA_SHA512, sche
 
 /// The algorithms of ring, followed by the added ones.
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let of_ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let of_ring = base::crypto::provider().signature_verification_algorithms;
     let mut all = of_ring.all.to_vec();
     let mut mapping = of_ring.mapping.to_vec();
     mapping.push((P521_SCHEME, &[]));

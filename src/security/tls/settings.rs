@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
@@ -122,7 +122,7 @@ impl Settings {
     }
 
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
-        let mut provider = ring::default_provider();
+        let mut provider = base::crypto::provider();
         provider.signature_verification_algorithms = *ALGORITHMS;
         if let Some(CipherSuites { offered, .. }) = &self.cipher_suites {
             provider

@@ -47,7 +47,7 @@ pub(super) fn acceptor() -> Option<TlsAcceptor> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).ok()?;
     let certificate = rcgen::CertificateParams::default().self_signed(&key).ok()?;
     let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(base::crypto::provider());
     let builder = ServerConfig::builder_with_provider(provider);
     let builder = builder.with_protocol_versions(&[&rustls::version::TLS13]).ok()?;
     let chain = vec![certificate.der().clone()];

@@ -365,6 +365,20 @@ mod tests {
         assert_eq!(result.output, format!("HTTP GET {http}: 302 Found Output: "));
     }
 
+    /// Before version 2.5.9 of `url`, the origin of such a URL overflowed the stack (RUSTSEC-2026-0592).
+    #[tokio::test]
+    async fn a_redirect_to_nested_blob_urls_fails_only_the_check() {
+        let tasks = Tasks::new();
+        let location = format!("{}http://a.test/", "blob:".repeat(12_000));
+        let moved = format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\n\r\n");
+        let (http, _request) = server(&tasks, moved).await;
+
+        let how = CheckRun { is_direct: true, ..CheckRun::default() };
+        let result = ask_as(&CheckDefinition { http, ..CheckDefinition::default() }, how).await;
+        assert_eq!(result.status, CheckStatus::Critical);
+        assert!(result.output.contains("stays at its address and port"), "{}", result.output);
+    }
+
     #[tokio::test]
     async fn the_tls_server_name_does_not_change_the_host_header() {
         let tasks = Tasks::new();

@@ -9,7 +9,6 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -76,7 +75,7 @@ impl Tls {
                 webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned(),
             );
         }
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(base::crypto::provider());
         let versions = || {
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
             builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())
@@ -245,7 +244,7 @@ mod tests {
         version: &'static rustls::SupportedProtocolVersion,
         options: TlsOptions<'_>,
     ) -> bool {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(base::crypto::provider());
         let config = ServerConfig::builder_with_provider(provider);
         let config = config.with_protocol_versions(&[version]).unwrap().with_no_client_auth();
         let key = InvalidKey(certificate, SignatureScheme::RSA_PSS_SHA256);

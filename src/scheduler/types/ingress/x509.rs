@@ -67,6 +67,10 @@ pub fn inspect(bundle: &Bundle, host: &str) -> Result<Facts, BundleError> {
         return Err(BundleError::OtherName(host.to_owned()));
     }
     let key = PrivateKeyDer::from_pem_slice(bundle.key.as_bytes()).or(Err(BundleError::Key))?;
+    #[expect(
+        deprecated,
+        reason = "ring lacks a post-quantum key exchange, but only reads a key here"
+    )]
     let provider = rustls::crypto::ring::default_provider();
     CertifiedKey::from_der(chain.clone(), key, &provider).or(Err(BundleError::Mismatch))?;
     Ok(facts)
