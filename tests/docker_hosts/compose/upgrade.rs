@@ -53,6 +53,11 @@ fn the_data_of_42155b5() {
     upgrade::<1>("42155b5", 1);
 }
 
+#[test]
+fn the_data_of_f7467d0() {
+    upgrade::<2>("f7467d0", 1);
+}
+
 /// The second host keeps the backups.
 #[test]
 fn the_data_of_2b8c2bd() {
@@ -60,6 +65,11 @@ fn the_data_of_2b8c2bd() {
 }
 
 mod before_release {
+    #[test]
+    fn three_servers_of_f7467d0() {
+        super::upgrade::<3>("f7467d0", 3);
+    }
+
     #[test]
     fn three_servers_of_42155b5() {
         super::upgrade::<3>("42155b5", 3);
@@ -83,6 +93,10 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
     }
     start_cluster(&all.each_ref(), servers);
     let shop = Shop::create(all, commit);
+    let has_secrets = is_since("f8a49e1", commit);
+    if has_secrets {
+        shop.project.shell("portolan secret set --generate EARLIER");
+    }
 
     for (step, host) in all.iter().rev().enumerate() {
         let before = shop.containers();
@@ -99,14 +113,10 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
         if step == 0 && servers > 1 {
             shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
             shop.restore_beside_older_servers(host);
-            host.run("! portolan secret set -p shop --generate KEY");
-            for command in
-                ["dns add -provider exec -program /bin/true a.test", "set -entry-hosts servers"]
-            {
-                assert!(
-                    host.try_run(&format!("portolan ingress {command}"))
-                        .contains("finish the upgrade")
-                );
+            if has_secrets {
+                host.run("portolan secret set -p shop --generate KEY");
+            } else {
+                assert_newer_commands_wait(host);
             }
         }
     }
@@ -114,10 +124,32 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
     let before = shop.containers();
     shop.project.shell("compose up -d --wait");
     shop.assert_kept(&before);
-    assert!(shop.project.shell("portolan secret guard").contains("is off"));
-    assert!(shop.project.shell("portolan secret guard on").contains("is on"));
-    shop.project.shell("portolan ingress set | grep 'entry-hosts.* home'");
+    if has_secrets {
+        shop.project.shell("portolan secret ls | grep EARLIER");
+        assert!(shop.project.shell("portolan secret guard").contains("is on"));
+        shop.project.shell("portolan ingress set | grep 'entry-hosts.* servers'");
+    } else {
+        assert!(shop.project.shell("portolan secret guard").contains("is off"));
+        assert!(shop.project.shell("portolan secret guard on").contains("is on"));
+        shop.project.shell("portolan ingress set | grep 'entry-hosts.* home'");
+    }
     shop.restore();
+}
+
+/// Secrets and zones need servers of 0.6.0.
+fn assert_newer_commands_wait(upgraded: &Host) {
+    upgraded.run("! portolan secret set -p shop --generate KEY");
+    for command in ["dns add -provider exec -program /bin/true a.test", "set -entry-hosts servers"]
+    {
+        assert!(
+            upgraded.try_run(&format!("portolan ingress {command}")).contains("finish the upgrade")
+        );
+    }
+}
+
+/// Whether the release `commit` is `first` or a later one.
+fn is_since(first: &str, commit: &str) -> bool {
+    releases().skip_while(|other| *other != first).any(|other| other == commit)
 }
 
 /// The project, and what the release has made beside it.
@@ -133,10 +165,8 @@ struct Shop<'a> {
 
 impl<'a> Shop<'a> {
     fn create(hosts: &'a [Host], commit: &str) -> Self {
-        let is_since =
-            |first| releases().skip_while(|other| *other != first).any(|other| other == commit);
-        let has_backups = is_since("2b8c2bd");
-        let has_copies = is_since("f7467d0");
+        let has_backups = is_since("2b8c2bd", commit);
+        let has_copies = is_since("f7467d0", commit);
         let mut file = SHOP.replace("COPIES", &hosts.len().to_string());
         for (mark, is_offered) in [("#backups", has_backups), ("#copies", has_copies)] {
             if is_offered {
