@@ -55,6 +55,7 @@ scenarios! {
     harmless: [],
     image: [],
     join: [],
+    libclang: [],
     lookups: [],
     names: [],
     networks: [],
