@@ -7,19 +7,18 @@ BUILT := $(or $(CARGO_TARGET_DIR),target)
 unexport CDPATH
 # Only the command line chooses a row. Some shells export the name of the machine under this name.
 NAME =
+# `make run` listens here. Only the command line changes it.
+ADDRESS = 127.0.0.1
 # A `$` in a filter belongs to its regular expression.
 export override FILTER := $(value FILTER)
 
-.PHONY: help run test test-hosts test-release lint long build client package image release docs site demo setup
+.PHONY: help run test test-hosts test-release lint long build client package image release docs site demo debug setup
 
 help: ## these lines
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
 
-# With the examples, cargo chooses the features that the tests have, so `make test` goes on with this build.
-run: setup ## one server with temporary data on loopback: HTTP 8500, DNS 8600
-	@.ci/dependencies restore
-	.ci/progress $(CARGO) build --locked --workspace --bin portolan --examples
-	"$(BUILT)/debug/portolan" agent --dev
+run: debug ## one server with temporary data on loopback: HTTP 8500, DNS 8600: ADDRESS
+	@.ci/dev "$(BUILT)/debug/portolan" $(ADDRESS)
 
 test: setup ## functions, the simulation, processes and real clients: FILTER
 	.ci/test
@@ -36,10 +35,10 @@ lint: setup ## all linters; they change no file
 long: ## a long run or a benchmark; without NAME, their table
 	@tests/long $(NAME)
 
-build: setup ## the optimized program, target/release/portolan
+build: setup ## the optimized binary, target/release/portolan
 	.ci/progress $(CARGO) build --release --locked
 
-client: ## the program for laptops, without the server: target/client/portolan
+client: ## the binary for laptops, without the server: target/client/portolan
 	$(CARGO) build --locked --profile client -p portolan-cli-client
 	cd "$(BUILT)/client" && install portolan-client portolan
 
@@ -58,10 +57,15 @@ docs: setup ## the generated parts of the pages below docs/
 site: ## the manual with search and checked links, in target/site
 	.ci/site
 
-demo: build ## three nodes, containers with checks, a leader killed, DNS before and after
-	.ci/demo "$(BUILT)/release/portolan"
+demo: debug ## a cluster on loopback: service discovery, a node that joins, one that leaves, and a killed leader
+	@.ci/demo "$(BUILT)/debug/portolan"
 
-# Checks for the compilers, and puts RocksDB into the cache.
+# With the examples, cargo chooses the features that the tests have, so `make test` goes on with this build.
+debug: setup
+	@.ci/dependencies restore
+	.ci/progress $(CARGO) build --locked --workspace --bin portolan --examples
+
+# Checks for the compilers, and puts RocksDB and libclang into the cache.
 setup:
 	@.ci/setup
 

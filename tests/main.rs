@@ -47,6 +47,8 @@ mod etcd;
 #[cfg(test)]
 mod failpoints;
 #[cfg(test)]
+mod first_steps;
+#[cfg(test)]
 mod guards;
 #[cfg(test)]
 mod harness;

@@ -31,8 +31,19 @@ pub(crate) fn free_address() -> Ipv4Addr {
     }
 }
 
+/// Returns an unused network /24 on loopback, as its first three numbers.
+pub(crate) fn free_network() -> String {
+    let [a, b, c, _] = Ipv4Addr::from_bits(NETWORKS.lock().reserve()).octets();
+    format!("{a}.{b}.{c}")
+}
+
 impl Networks {
     fn reserve_another(&mut self) {
+        let network = self.reserve();
+        self.free = (1..OWNER.0).rev().map(|host| Ipv4Addr::from_bits(network + host)).collect();
+    }
+
+    fn reserve(&mut self) -> u32 {
         // The process id spreads the processes, so that a network isn't reused at once.
         let first = std::process::id() % NETWORK_COUNT;
         let reserve = |step: u32| {
@@ -42,7 +53,7 @@ impl Networks {
         };
         let (network, listener) = (0..NETWORK_COUNT).find_map(reserve).expect("a free network");
         self.reservations.push(listener);
-        self.free = (1..OWNER.0).rev().map(|host| Ipv4Addr::from_bits(network + host)).collect();
+        network
     }
 }
 

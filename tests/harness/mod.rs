@@ -22,7 +22,7 @@ mod wait;
 mod web;
 mod writes;
 
-pub(crate) use address::free_address;
+pub(crate) use address::{free_address, free_network};
 pub(crate) use browser::{Browser, LOOKS};
 pub(crate) use capture::{Capture, Captured};
 pub(crate) use carrier::{Carrier, Line};
