@@ -24,7 +24,7 @@ pub(super) const LOOPBACK: &str = "lo";
 /// What the names of interfaces to containers begin with.
 const PORT_PREFIX: &str = "pl-";
 /// The port of VXLAN, as IANA has assigned it.
-pub(crate) const VXLAN_PORT: u16 = 4789;
+pub const VXLAN_PORT: u16 = 4789;
 
 /// An interface in the namespace of a network.
 #[derive(Debug)]

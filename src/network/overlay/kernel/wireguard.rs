@@ -16,7 +16,7 @@ use super::wireguard_netlink::InKernel;
 /// The name of the interface.
 pub(super) const INTERFACE: &CStr = c"portolan-wg";
 /// The UDP port of the encrypted packets.
-pub(crate) const WIREGUARD_PORT: u16 = 4790;
+pub const WIREGUARD_PORT: u16 = 4790;
 /// With a keepalive, the kernel greets a new peer at once. That replaces the session which the peer may
 /// still have with this host.
 pub(super) const KEEPALIVE_SECONDS: u16 = 25;

@@ -28,6 +28,10 @@ use tokio::time::timeout;
 use super::caddy::MOUNT;
 use super::folder::CONFIGURATION;
 
+/// The TCP port at which an entry host serves HTTP.
+pub const HTTP_PORT: u16 = 80;
+/// The TCP port at which an entry host serves HTTPS.
+pub const HTTPS_PORT: u16 = 443;
 /// The container that prints the version of Caddy, and how long it may take for that.
 const VERSION_CONTAINER: &str = "portolan-caddy-version";
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -115,12 +119,12 @@ impl Container<'_> {
             "Labels": { LABEL: folder },
             // Without it, the Engine treats the signal for a reload as a stop, and ends the restart policy.
             "StopSignal": "SIGTERM",
-            "ExposedPorts": { "80/tcp": {}, "443/tcp": {} },
+            "ExposedPorts": { format!("{HTTP_PORT}/tcp"): {}, format!("{HTTPS_PORT}/tcp"): {} },
             "HostConfig": {
                 "NetworkMode": NAME,
                 "PortBindings": {
-                    "80/tcp": [{ "HostPort": "80" }],
-                    "443/tcp": [{ "HostPort": "443" }],
+                    format!("{HTTP_PORT}/tcp"): [{ "HostPort": HTTP_PORT.to_string() }],
+                    format!("{HTTPS_PORT}/tcp"): [{ "HostPort": HTTPS_PORT.to_string() }],
                 },
                 "RestartPolicy": { "Name": "always" },
                 "Binds": [format!("{folder}:{MOUNT}:ro,z")],

@@ -20,5 +20,5 @@ mod login;
 mod rules;
 mod setup;
 
-pub use container::remove_proxy;
+pub use container::{HTTP_PORT, HTTPS_PORT, remove_proxy};
 pub use host::EntryHost;
