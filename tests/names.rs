@@ -121,7 +121,7 @@ async fn a_prefix_with_an_empty_segment_deletes_nothing_else() {
     }
     for prefix in ["/", "//", "///"] {
         let refused = cli.fails(&["kv", "delete", "-recurse", prefix]).await;
-        assert!(refused.contains("leave the prefix out: kv delete -recurse"), "{refused}");
+        assert!(refused.contains("leave the prefix out: kv delete --recurse"), "{refused}");
         assert_eq!(keys(&http).await, ["app/db", "app/web", "other"], "after {prefix:?}");
     }
     cli.ok(&["kv", "delete", "-recurse", "app/"]).await;

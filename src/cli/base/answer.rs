@@ -118,7 +118,7 @@ impl Answer {
 pub fn foreign(url: &str, status: u16, why: &str) -> anyhow::Error {
     anyhow!(
         "{url} is not answered by the Consul API (status {status}: {why}); check the address of \
-         the agent, -http-addr or CONSUL_HTTP_ADDR"
+         the agent, --http-addr or CONSUL_HTTP_ADDR"
     )
 }
 

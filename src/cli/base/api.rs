@@ -70,7 +70,7 @@ impl Login {
                 // As in Consul, the name may have a port.
                 let host = name.split_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
                 let host = host.map_or(name.as_str(), |(host, _)| host).to_owned();
-                Expect::Name(host.try_into().context("invalid value of -tls-server-name")?)
+                Expect::Name(host.try_into().context("invalid value of --tls-server-name")?)
             }
         };
         Ok(tls::client_config(&settings, webpki_root_certs::TLS_SERVER_ROOT_CERTS, expect)?)

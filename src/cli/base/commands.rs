@@ -11,19 +11,21 @@ use clap::{ArgMatches, Subcommand};
 
 use super::answer::plain_error;
 use super::console::{Console, DONE, FAILED};
-use super::flags::{NoPair, Translation, translate, wrong_flag};
+use super::flags::{NoPair, Translation, help_of, translate};
 use super::hints::Cause;
+use super::listing::UnknownFormat;
+use super::spellings::with_spellings;
 
 const ABOUT: &str = "\
 Runs a Compose file on many hosts
 
   portolan cluster create root@203.0.113.1
   portolan node add root@203.0.113.2
-  portolan compose up -d
+  portolan up -d
 
 \"compose\" can be left out before up, down, logs, exec, secret and most of its other commands.
 
-The hosts share a replicated store, which speaks the protocols of Consul, etcd and ZooKeeper.";
+The hosts share a replicated key-value store, which speaks the protocols of Consul, etcd and ZooKeeper.";
 
 /// The enum with the commands of a crate.
 pub trait Run: Subcommand {
@@ -49,6 +51,15 @@ impl Group {
     }
 }
 
+/// What to print instead of running a command.
+#[derive(Debug)]
+pub enum NotRun {
+    /// The help text that the user asked for.
+    Help(String),
+    /// The error for wrong arguments, and its exit code.
+    Wrong(String, u8),
+}
+
 /// The groups of a command line.
 #[derive(Clone, Copy)]
 pub struct Commands(pub &'static [&'static Group]);
@@ -58,7 +69,8 @@ impl Commands {
     pub fn table(self) -> clap::Command {
         let root = clap::Command::new("portolan").next_display_order(None);
         let root = self.0.iter().fold(root, |root, group| (group.add)(root));
-        root.about(ABOUT)
+        with_spellings(root)
+            .about(ABOUT)
             .disable_help_flag(true)
             .disable_help_subcommand(true)
             .subcommand_required(true)
@@ -86,26 +98,28 @@ impl Commands {
 
     /// Runs the command that `words` name, with flags in Go's form. Returns its exit code.
     pub fn run(self, program: &str, words: &[String], console: &mut Console<'_>) -> Result<u8> {
-        let mut root = self.root_of_one(program, words).unwrap_or_else(|| self.root(program));
-        let ready = match translate(&root, words) {
-            Translation::Ready(ready) => ready,
-            Translation::Help(text) => return console.print(text).map(|()| DONE),
-            Translation::Wrong(text, code) => return console.print_error(text).map(|()| code),
-        };
-        let matches = match root.try_get_matches_from_mut(&ready) {
+        let matches = match self.parse(program, words) {
             Ok(matches) => matches,
-            Err(error) => {
-                let Translation::Wrong(text, code) =
-                    wrong_flag(find_command(&root, words), &parse_error(&error))
-                else {
-                    return Ok(FAILED);
-                };
-                return console.print_error(text).map(|()| code);
-            }
+            Err(NotRun::Help(text)) => return console.print(text).map(|()| DONE),
+            Err(NotRun::Wrong(text, code)) => return console.print_error(text).map(|()| code),
         };
         let name = matches.subcommand_name().unwrap_or_default();
         let group = self.0.iter().find(|group| (group.has)(name));
         (group.expect("each command of the table comes from a group").run)(&matches, console)
+    }
+
+    /// Parses a command line with flags in Go's form, without running it.
+    pub fn parse(self, program: &str, words: &[String]) -> Result<ArgMatches, NotRun> {
+        let mut root = self.root_of_one(program, words).unwrap_or_else(|| self.root(program));
+        let ready = match translate(&root, words) {
+            Translation::Ready(ready) => ready,
+            Translation::Help(text) => return Err(NotRun::Help(text)),
+            Translation::Wrong(text, code) => return Err(NotRun::Wrong(text, code)),
+        };
+        root.try_get_matches_from_mut(&ready).map_err(|error| {
+            let help = help_of(find_command(&root, words));
+            NotRun::Wrong(format!("{}\n{help}", parse_error(&error)), FAILED)
+        })
     }
 
     /// How many of the first arguments name the command: 2 for `kv get a`.
@@ -167,11 +181,11 @@ fn parse_error(error: &clap::Error) -> String {
     let value = text(ContextKind::InvalidValue);
     // Only errors of this program's own parsers are shown. The errors of clap would not match those
     // of Consul.
-    let why = error.source().and_then(|why| why.downcast_ref::<NoPair>()).map(ToString::to_string);
+    let why = error.source().filter(|why| why.is::<NoPair>() || why.is::<UnknownFormat>());
     match flag {
         "" => error.to_string().trim_end().to_owned(),
         flag => {
-            let why = why.unwrap_or_else(|| "parse error".to_owned());
+            let why = why.map_or_else(|| "parse error".to_owned(), ToString::to_string);
             format!("invalid value {value:?} for flag -{flag}: {why}")
         }
     }

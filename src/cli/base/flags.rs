@@ -2,15 +2,26 @@
 //! parses.
 //!
 //! In Go's form a flag starts with one dash or two, its value follows a blank or `=`, and `=false`
-//! disables a switch. If a flag is repeated, the last one counts. The first argument that is not a
-//! flag ends the flags, except in the commands `backup`, `network`, `cluster`, `node` and `volume`, which Consul doesn't have.
+//! disables a switch. If a flag is repeated, the last one counts.
+//!
+//! Go ends the flags at the first argument. Here flags may also follow arguments, but a line that Go's rule accepts
+//! keeps its meaning:
+//!
+//! - After an argument, a word that names no flag of the command is another argument.
+//! - A command that runs another one marks its arguments with `trailing_var_arg`. Its flags end where the other begins.
+//! - A command that stores its last argument marks its arguments with `allow_hyphen_values`. So `kv put key -cas`
+//!   stores `-cas`, whereas `kv put key value -cas` has a flag.
 
 use clap::{Arg, ArgAction, Command};
 
+use super::overview;
 use super::unknown_command::{nearest_flag, unknown};
 
 /// The exit code if the first argument does not name a command.
 const UNKNOWN_COMMAND: u8 = 127;
+
+/// The commands in which every word with a dash is a flag, wherever it stands.
+const STRICT: [&str; 7] = ["backup", "cluster", "etcd", "network", "node", "volume", "zookeeper"];
 
 /// The translated arguments, or what to print instead of running a command.
 #[derive(Debug)]
@@ -32,6 +43,9 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
         let Some((word, tail)) = rest.split_first() else {
             return Translation::Wrong(help_of(command), code_at(command, root));
         };
+        if word == "-help" {
+            return Translation::Help(plain_help(command));
+        }
         if is_help(word) {
             return Translation::Help(help_of(command));
         }
@@ -41,6 +55,8 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
         ready.push(word.clone());
         (command, rest) = (next, tail);
     }
+
+    let is_strict = args.first().is_some_and(|first| STRICT.contains(&first.as_str()));
     let mut flags: Vec<(String, String)> = Vec::new();
     let mut arguments = Vec::new();
     while let Some((word, tail)) = rest.split_first() {
@@ -48,11 +64,10 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
             rest = tail;
             break;
         }
-        if word == "-" || !word.starts_with('-') {
-            if !matches!(
-                args.first().map(String::as_str),
-                Some("backup" | "network" | "cluster" | "etcd" | "node" | "volume" | "zookeeper")
-            ) {
+        let has_dash = word != "-" && word.starts_with('-');
+        let is_known = is_help(word) || find(command, split_flag(word).0).is_some();
+        if !(has_dash && (is_known || is_strict || arguments.is_empty())) {
+            if !is_strict && ends_flags(command, arguments.len(), rest.len()) {
                 break;
             }
             arguments.push(word.clone());
@@ -82,22 +97,46 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
     Translation::Ready(ready)
 }
 
-/// The error for a wrong flag, followed by the help of the command.
-pub(super) fn wrong_flag(command: &Command, message: &str) -> Translation {
-    Translation::Wrong(format!("{message}\n{}", help_of(command)), 1)
+/// Whether an argument and all words after it are arguments. `earlier` arguments precede it, and `remaining` counts the
+/// words from it on.
+fn ends_flags(command: &Command, earlier: usize, remaining: usize) -> bool {
+    // A command without arguments ignores or refuses the rest of the line.
+    let Some(positional) = command.get_positionals().find(|arg| !arg.is_hide_set()) else {
+        return true;
+    };
+
+    // The name has a word for each argument, as in `PREFIX CHILD`.
+    let names = positional.get_value_names().unwrap_or_default();
+    let expected: usize = names.iter().map(|name| name.split(' ').count()).sum();
+    if positional.is_trailing_var_arg_set() {
+        earlier + 1 >= expected
+    } else {
+        positional.is_allow_hyphen_values_set() && earlier == 0 && remaining <= expected
+    }
 }
 
-/// The help of a command, with flags written with one dash. It starts with the whole description, of
-/// which clap's short help shows only the first paragraph.
+/// The help of a command. That of the whole program shows the commands in groups.
 pub fn help_of(command: &Command) -> String {
+    overview::help(command).unwrap_or_else(|| plain_help(command))
+}
+
+/// clap's help of a command. It starts with the whole description, of which clap's short help shows only the first paragraph.
+fn plain_help(command: &Command) -> String {
     let mut command = command.clone();
     if let Some(description) = command.get_long_about().cloned() {
         command = command.about(description);
     }
     let help = command.render_help().to_string().replace(" [default: \"\"]", "");
-    // Flags of other programs, such as Docker's, keep their two dashes.
-    let own = command.get_arguments().filter_map(Arg::get_long);
-    own.fold(help, |help, name| help.replace(&format!("--{name}"), &format!("-{name}")))
+
+    // Flags such as `lock -n` have a long name of one letter.
+    let letters = command.get_arguments().filter_map(Arg::get_long).filter(|name| name.len() == 1);
+    letters.fold(help, |help, name| help.replace(&format!(" --{name} "), &format!("  -{name} ")))
+}
+
+/// The name of the flag in `word`, and the value after its `=`.
+fn split_flag(word: &str) -> (&str, Option<&str>) {
+    let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
+    body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)))
 }
 
 /// Parses the flag in `word`. Returns its name, its value, and the arguments that follow.
@@ -106,17 +145,14 @@ fn parse_flag<'a>(
     word: &str,
     tail: &'a [String],
 ) -> Result<(String, String, &'a [String]), String> {
-    let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
-    let (name, inline) = match body.split_once('=') {
-        Some((name, value)) => (name, Some(value.to_owned())),
-        None => (body, None),
-    };
+    let (name, inline) = split_flag(word);
     let Some(arg) = find(command, name) else {
         return Err(format!("flag provided but not defined: -{name}"));
     };
+    let name = arg.get_long().unwrap_or(name);
     if is_switch(arg) {
-        let text = inline.unwrap_or_else(|| "true".to_owned());
-        let switch = match text.as_str() {
+        let text = inline.unwrap_or("true");
+        let switch = match text {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => "true",
             "0" | "f" | "F" | "false" | "FALSE" | "False" => "false",
             _ => return Err(format!("invalid boolean value {text:?} for -{name}: parse error")),
@@ -124,7 +160,7 @@ fn parse_flag<'a>(
         return Ok((name.to_owned(), switch.to_owned(), tail));
     }
     match (inline, tail.split_first()) {
-        (Some(value), _) => Ok((name.to_owned(), value, tail)),
+        (Some(value), _) => Ok((name.to_owned(), value.to_owned(), tail)),
         (None, Some((value, after))) => Ok((name.to_owned(), value.clone(), after)),
         (None, None) => Err(format!("flag needs an argument: -{name}")),
     }
@@ -142,9 +178,12 @@ fn clap_form(command: &Command, name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// The flag with this name.
+/// The flag with this long name, or with this letter.
 fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
-    command.get_arguments().find(|arg| arg.get_long() == Some(name))
+    let letter = name.parse::<char>().ok();
+    command
+        .get_arguments()
+        .find(|arg| arg.get_long() == Some(name) || letter.is_some() && arg.get_short() == letter)
 }
 
 fn takes_many(arg: &Arg) -> bool {
@@ -186,11 +225,19 @@ mod tests {
                     .action(ArgAction::Set)
                     .value_parser(clap::value_parser!(bool)),
             )
-            .arg(Arg::new("args").num_args(0..).action(ArgAction::Append));
+            .arg(Arg::new("args").value_name("KEY [DATA]").num_args(0..).allow_hyphen_values(true));
+        let lock = Command::new("lock")
+            .arg(Arg::new("n").long("n"))
+            .arg(Arg::new("args").value_name("PREFIX CHILD").num_args(0..).trailing_var_arg(true));
+        let members = Command::new("members")
+            .arg(Arg::new("yes").long("yes").short('y').action(ArgAction::SetTrue))
+            .arg(Arg::new("args").num_args(0..).hide(true));
         let one = Command::new("network")
             .arg(Arg::new("tag").long("tag").action(ArgAction::Append))
             .arg(Arg::new("name").action(ArgAction::Set));
-        Command::new("p").subcommand(Command::new("kv").subcommand(put)).subcommand(one)
+        Command::new("p")
+            .subcommand(Command::new("kv").subcommand(put))
+            .subcommands([one, lock, members])
     }
 
     fn translated(line: &str) -> Translation {
@@ -207,6 +254,15 @@ mod tests {
                 "p kv put --shell=false --tag=a --tag=b -- -",
             ),
             ("kv put -- -x", "p kv put -- -x"),
+            ("kv put a -5", "p kv put -- a -5"),
+            ("kv put a --", "p kv put -- a --"),
+            ("kv put a -h", "p kv put -- a -h"),
+            ("kv put a b -cas", "p kv put --cas -- a b"),
+            ("kv put a -5 --flags 3", "p kv put --flags=3 -- a -5"),
+            ("kv put a -cas -- -cas", "p kv put --cas -- a -cas"),
+            ("lock a -n 2 ls -n 3 -- b", "p lock --n=2 -- a ls -n 3 -- b"),
+            ("members -y", "p members --yes --"),
+            ("members a -y", "p members -- a -y"),
             ("network a --tag b -tag=c", "p network --tag=b --tag=c -- a"),
             ("network a -- -tag", "p network -- a -tag"),
         ];
@@ -226,6 +282,7 @@ mod tests {
             ("kv", 1, "Usage"),
             ("kv bogus", 1, "Usage"),
             ("kv put -x", 1, "flag provided but not defined: -x\n"),
+            ("network a -x", 1, "flag provided but not defined: -x\n"),
             ("kv put -flags", 1, "flag needs an argument: -flags\n"),
             ("kv put -cas=2", 1, "invalid boolean value \"2\" for -cas: parse error\n"),
         ];

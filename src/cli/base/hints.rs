@@ -80,7 +80,7 @@ pub fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static str> {
         }
         (["node", "rm", ..], Cause::Refused(409)) => REMOVE,
         (["acl", ..], Cause::Refused(401)) => {
-            "\"portolan secure -acl\" on a server turns access control on."
+            "\"portolan secure --acl\" on a server turns access control on."
         }
         (["node", ..], Cause::Refused(403)) => "These commands need sudo on a server.",
         (_, Cause::NoLeader) => STATUS,
@@ -89,16 +89,16 @@ pub fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static str> {
             "\"portolan cluster token\" prints the line, on a server of the cluster."
         }
         (["status", ..] | ["catalog", "services", ..], Cause::TooManyArguments) => INSTANCES,
-        (_, Cause::TooManyArguments) => "Options come before arguments. -help shows both.",
+        (_, Cause::TooManyArguments) => "--help shows the flags and arguments of this command.",
         (["validate", ..], Cause::TooFewArguments | Cause::Config(Mistake::NoDataDir)) => FOLDER,
-        (_, Cause::TooFewArguments) => "-help shows the arguments of this command.",
+        (_, Cause::TooFewArguments) => "--help shows the arguments of this command.",
         (["maint", ..], Cause::Refused(404)) => IDS,
         (["session", "destroy" | "info" | "renew", ..], Cause::Refused(_)) => SESSIONS,
         (["services", "deregister", ..], Cause::Config(Mistake::MissingFile)) => {
-            "Arguments are files. Name a service with -id=ID."
+            "Arguments are files. Name a service with --id=ID."
         }
         (["services", "register", ..], Cause::Config(Mistake::MissingFile)) => {
-            "Arguments are files. Name a service with -name=NAME."
+            "Arguments are files. Name a service with --name=NAME."
         }
         (_, Cause::Config(mistake)) => return for_mistake(mistake),
         (_, Cause::Refused(_)) => return None,
@@ -117,7 +117,7 @@ pub fn full_disk(cause: Option<Cause>) -> Option<String> {
 fn for_mistake(mistake: Mistake) -> Option<&'static str> {
     Some(match mistake {
         Mistake::UnknownKey => "\"portolan config reference\" lists all keys.",
-        Mistake::UnknownFlag => "\"portolan agent -help\" lists all flags.",
+        Mistake::UnknownFlag => "\"portolan agent --help\" lists all flags.",
         Mistake::SeveralChecks => "For several checks, name each block \"checks\".",
         Mistake::SeveralServices => "For several services, name each block \"services\".",
         Mistake::InvalidKey => {

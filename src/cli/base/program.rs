@@ -18,11 +18,23 @@ pub static GROUP: Group = Group::of::<Command>();
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Names the clusters that commands work on, from a laptop or in CI.
+    /// Chooses the cluster that commands use.
     ///
     /// With ssh://USER@SERVER, commands use the admin socket of that server. The user must be root or
     /// in the group portolan there. PORTOLAN_HOST names an address and PORTOLAN_CONTEXT a context for
     /// one command.
+    ///
+    /// --context chooses a context for one command. --http-addr, PORTOLAN_HOST and CONSUL_HTTP_ADDR take precedence over the
+    /// current context.
+    ///
+    /// A context with ssh discovers the other servers of its cluster, and "context ls" shows them. It reaches each one at
+    /// the host and port that "node add" used, or else at its cluster address, as your own user. To correct this, give the
+    /// host the label portolan.ssh=USER@HOST:PORT. "status --what-if" lists the servers that refuse your login. A host that
+    /// belongs to another cluster receives no commands.
+    ///
+    /// Without a context, commands use the admin socket /run/portolan/admin.sock if they can open it. The agent of an
+    /// ordinary user, such as "agent --dev", has its socket in /tmp/portolan-UID. An agent with another HTTP port or
+    /// loopback address has it in its data directory: name it with PORTOLAN_HOST=unix://PATH.
     #[command(subcommand)]
     Context(remote::Context),
     Version(version::Version),

@@ -233,6 +233,6 @@ async fn in_own_datacenter(api: Api, named: Option<String>) -> Result<Api> {
     Ok(api)
 }
 
-/// The heading in the help texts of the flags that most commands share. The reference lists these
+/// The heading in the help texts of the flags that most commands share. The man page lists these
 /// flags once.
 pub const SHARED_HEADING: &str = "HTTP API options";

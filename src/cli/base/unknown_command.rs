@@ -8,6 +8,7 @@ use clap::error::{ContextKind, ContextValue};
 
 use super::commands::Commands;
 use super::flags::help_of;
+use super::overview::short_forms;
 
 /// What people type, and the command that does it.
 const SYNONYMS: &[(&[&str], &[&str])] = &[
@@ -19,16 +20,13 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["checks"], &["catalog", "instances"]),
     (&["service"], &["services"]),
     (&["nodes"], &["catalog", "nodes"]),
-    (&["node", "list"], &["node", "ls"]),
     (&["node", "remove"], &["node", "rm"]),
     (&["context", "create"], &["context", "add"]),
-    (&["context", "list"], &["context", "ls"]),
     (&["kv", "ls"], &["kv", "get", "-keys"]),
     (&["kv", "list"], &["kv", "get", "-keys"]),
     (&["kv", "rm"], &["kv", "delete"]),
     (&["kv", "set"], &["kv", "put"]),
     (&["docker", "ps"], &["docker", "ls"]),
-    (&["network", "list"], &["network", "ls"]),
     (&["network", "delete"], &["network", "rm"]),
     (&["network", "remove"], &["network", "rm"]),
     (&["health"], &["status"]),
@@ -47,11 +45,15 @@ pub fn meant(words: &[String], commands: Commands) -> Vec<String> {
     if let [first, rest @ ..] = words
         && first == "help"
     {
-        // `-help` must not follow an argument, or the command would run with it as another one.
+        if matches!(rest, [flag] if matches!(flag.as_str(), "--all" | "-all" | "-a")) {
+            return vec!["-help".to_owned()];
+        }
+
+        // `--help` must not follow an argument, or the command would run with it as another one.
         let mut words = meant(rest, commands);
         // A word that the table lacks stays, because it may be a command of `compose`.
         words.truncate(commands.command_length(&words).max(1));
-        words.push("-help".to_owned());
+        words.push("--help".to_owned());
         return words;
     }
     let is_of_catalog = |word: &String| {
@@ -87,19 +89,30 @@ pub(super) fn nearest_flag(command: &Command, word: &str) -> Option<String> {
     let flag = format!("--{}", word.trim_start_matches('-'));
     let error = command.clone().try_get_matches_from([command.get_name(), &flag]).err()?;
     let near = error.get(ContextKind::SuggestedArg)?.to_string();
-    Some(format!("\nDid you mean -{} instead of {word}?", near.trim_start_matches('-')))
+    Some(format!("\nDid you mean {near} instead of {word}?"))
 }
 
 fn nearest(command: &Command, word: &str) -> Option<String> {
+    // A short form is as good a suggestion as a command.
+    let short: Vec<_> = short_forms(command).into_iter().map(|(name, _)| name).collect();
+    if word == "deploy" && short.contains(&"up") {
+        return Some("up".to_owned());
+    }
+    let own = command.get_subcommands().map(Command::get_name);
+    let names: BTreeSet<_> = own.chain(short).collect();
+
     // clap suggests nothing for swapped letters in a short word, such as `gte`.
     let letters = |word: &str| word.chars().collect::<BTreeSet<_>>();
-    let mut names = command.get_subcommands().map(Command::get_name);
-    if let Some(name) = names.find(|name| letters(name) == letters(word)) {
-        return Some(name.to_owned());
+    if let Some(name) = names.iter().find(|name| letters(name) == letters(word)) {
+        return Some((*name).to_owned());
     }
-    let error = command.clone().try_get_matches_from([command.get_name(), word]).err()?;
+
+    let all =
+        Command::new("all").subcommands(names.iter().map(|&name| Command::new(name.to_owned())));
+    let error = all.disable_help_subcommand(true).try_get_matches_from(["all", word]).err()?;
     match error.get(ContextKind::SuggestedSubcommand)? {
-        ContextValue::Strings(names) => names.first().cloned(),
+        // The most similar name is the last.
+        ContextValue::Strings(names) => names.last().cloned(),
         ContextValue::String(name) => Some(name.clone()),
         _ => None,
     }

@@ -14,21 +14,21 @@ const UNSUPPORTED_CONFIG: &[&str] = &["delete", "list", "read", "write"];
 pub(super) fn error(words: &[String]) -> Option<String> {
     let first = words.first()?.as_str();
     if first == "stack" {
-        return Some("\"portolan compose -p NAME -f FILE up -d\" deploys a stack; see \"Coming from Swarm\" in the manual.".to_owned());
+        return Some("\"portolan compose -p NAME -f FILE up -d\" deploys a stack; the page \"Compose\" of the manual explains how to migrate from Swarm.".to_owned());
     }
     if first == "acl" {
         let second = words.get(1)?;
         let (name, about) = UNSUPPORTED_ACL.iter().find(|(name, _)| name == second)?;
-        return Some(format!("acl {name} is not supported: this program does not have {about}."));
+        return Some(format!("acl {name} is not supported: Portolan does not have {about}."));
     }
     if first == "config" {
         let second = words.get(1)?.as_str();
         return UNSUPPORTED_CONFIG.contains(&second).then(|| {
-            format!("config {second} is not supported: this program has no configuration entries.")
+            format!("config {second} is not supported: Portolan has no configuration entries.")
         });
     }
     let (name, about) = UNSUPPORTED.iter().find(|(name, _)| *name == first)?;
-    Some(format!("{name} is not supported: this program does not have {about}."))
+    Some(format!("{name} is not supported: Portolan does not have {about}."))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ fn revision() -> &'static str {
     REVISION.get().filter(|commit| !commit.is_empty()).unwrap_or(&"unknown")
 }
 
-/// Shows the version of this program, and the commit that it was built from.
+/// Shows the version and the commit.
 #[derive(Debug, clap::Args)]
 pub(super) struct Version {
     /// Output format: pretty or json.

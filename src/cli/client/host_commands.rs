@@ -35,14 +35,27 @@ mod tests {
     fn each_command_of_the_full_program_is_here_or_is_refused() {
         COMMANDS.table().debug_assert();
         let reference = std::fs::read_to_string("../../../docs/commands.md").unwrap();
-        let usages: Vec<_> = reference.split("```\nportolan ").skip(1).collect();
-        assert!(usages.len() > 100, "the reference has another form");
-        for usage in usages {
-            let names =
-                usage.split_whitespace().take_while(|word| word.starts_with(char::is_lowercase));
-            let words: Vec<_> = names.map(str::to_owned).collect();
+        let (_, commands) = reference.split_once("## Applications").unwrap();
+        let paths: Vec<_> =
+            commands.lines().filter_map(|line| Some(line.split_once("  ")?.0)).collect();
+        assert!(paths.len() > 100, "the reference has another form");
+        for path in paths {
+            let words: Vec<_> = path.split(' ').map(str::to_owned).collect();
             let is_here = COMMANDS.command_length(&words) == words.len();
             assert_ne!(is_here, error(&words).is_some(), "{words:?}");
+        }
+    }
+
+    #[test]
+    fn the_help_shows_only_commands_of_the_client() {
+        let help = cli_base::flags::help_of(&COMMANDS.root("portolan"));
+        assert!(
+            help.contains("Common commands:\n  up ")
+                && help.contains("containers on all hosts\n  logs"),
+            "{help}"
+        );
+        for absent in ["\n  agent ", "\n  config ", "\n  rtt ", "Docker Engine"] {
+            assert!(!help.contains(absent), "{help}");
         }
     }
 }

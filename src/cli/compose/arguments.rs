@@ -1,12 +1,13 @@
 //! Parses the arguments of `compose`, which are spelled as Docker's and not as those of Go programs.
 //!
 //! Each flag is first rewritten to `--name` or `--name=value`, by the rules of Docker Compose's parser: a value may
-//! begin with a dash, a switch takes `=false`, and the last mention counts. `-http-addr` and its like keep their one
-//! dash, as in all other commands. Clap does the rest. In a command whose last argument has `trailing_var_arg`, nothing
-//! after the service's name is a flag.
+//! begin with a dash, a switch takes `=false`, and the last mention counts. As in all other commands, a long flag may
+//! have one dash, unless Docker Compose would accept the word as short flags. Clap does the rest. In a command whose last
+//! argument has `trailing_var_arg`, nothing after the service's name is a flag.
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
+use cli_base::spellings::with_spellings;
 use cli_base::target::SHARED_HEADING;
 
 use super::commands::Compose;
@@ -31,13 +32,23 @@ pub(crate) fn parse(program: &str, words: &[String]) -> Result<Compose, clap::Er
 }
 
 fn root(program: &str) -> Command {
-    let mut root = left_out::add_flags(Compose::command())
+    let mut root = with_compact_help(with_spellings(left_out::add_flags(Compose::command())))
         .name("compose")
         .bin_name(format!("{program} compose"))
         .args_override_self(true)
         .mut_args(|arg| if is_shared(&arg) { arg.global(true) } else { arg });
     root.build();
     root
+}
+
+/// Keeps one line for each flag in the help. With a long description, clap would use three.
+fn with_compact_help(command: Command) -> Command {
+    let command = command.mut_subcommands(with_compact_help);
+    let Some(description) = command.get_long_about().cloned() else { return command };
+    command
+        .long_about(None)
+        .before_help(description)
+        .help_template("{before-help}{usage-heading} {usage}\n\n{all-args}")
 }
 
 fn is_shared(arg: &Arg) -> bool {
@@ -118,13 +129,22 @@ fn read_flags<'a>(command: &'a Command, word: &str) -> Option<Vec<Mention<'a>>> 
     let long = command.get_arguments().find(|arg| {
         arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
     });
-    if let Some(arg) = long.filter(|arg| is_long || is_shared(arg) || name == "help") {
-        return Some(vec![Mention { arg, value: value.map(str::to_owned) }]);
-    }
-    if is_long {
-        return None;
+    let as_long = long.map(|arg| vec![Mention { arg, value: value.map(str::to_owned) }]);
+    if is_long || long.is_some_and(|arg| is_shared(arg) || name == "help") {
+        return as_long;
     }
 
+    // In `-timeout`, `-t` would get the value "imeout", which is no number.
+    match read_letters(command, body) {
+        Some(letters) if as_long.is_none() || !letters.iter().any(|flag| is_number(flag.arg)) => {
+            Some(letters)
+        }
+        _ => as_long,
+    }
+}
+
+/// The short flags in a word without its dash. `None` if the command doesn't have one of them.
+fn read_letters<'a>(command: &'a Command, body: &str) -> Option<Vec<Mention<'a>>> {
     // The first letter that needs a value takes the rest of the word.
     let mut mentions = Vec::new();
     let mut letters = body.chars();
@@ -179,10 +199,13 @@ fn add_flag(ready: &mut Vec<String>, arg: &Arg, value: Option<String>) -> Result
 
 /// Whether an empty value means that the flag is not given, as in `-p "$PROJECT"`.
 fn is_default_when_empty(arg: &Arg) -> bool {
-    let kinds = arg.get_value_names().unwrap_or_default();
-    let is_number = kinds.iter().any(|kind| matches!(kind.as_str(), "number" | "seconds"));
     let is_single = matches!(arg.get_action(), ArgAction::Set) || arg.get_id() == "filter";
-    is_single && !is_number && !is_shared(arg) && arg.get_id() != "entrypoint"
+    is_single && !is_number(arg) && !is_shared(arg) && arg.get_id() != "entrypoint"
+}
+
+fn is_number(arg: &Arg) -> bool {
+    let kinds = arg.get_value_names().unwrap_or_default();
+    kinds.iter().any(|kind| matches!(kind.as_str(), "number" | "seconds"))
 }
 
 #[cfg(test)]
@@ -219,6 +242,13 @@ mod tests {
             ("run --volumes a:/b --rm web ls", "run --volume=a:/b --rm web -- ls"),
             ("run --entrypoint '' -u '' -e -A web", "run --entrypoint= --env=-A web --"),
             ("run web -- --watch", "run web -- -- --watch"),
+            (
+                "up web -dry-run -timeout 5 -wait -t3",
+                "up web --dry-run --timeout=5 --wait --timeout=3",
+            ),
+            ("-profile logs -follow -tail=2", "--project-name=rofile logs --follow --tail=2"),
+            ("list -format json", "list --format=json"),
+            ("rm -y", "rm --yes"),
             ("--compatibility --version", "--compatibility version"),
             ("logs -f --follow=False -t=1 web -n 3", "logs --timestamps web --tail=3"),
             ("-p a -p '' up -d=true --menu=false --y -t -1", "up --detach --yes --timeout=-1"),
@@ -234,6 +264,7 @@ mod tests {
             ("-p shop watch web", "development on one machine"),
             ("up -w", "development on one machine"),
             ("up --menu=true", "Docker Desktop"),
+            ("deploy", "portolan up"),
             ("publish a/b", "registry"),
             ("--all-resources up", "has no place"),
             ("up -d=yes", "true or false"),

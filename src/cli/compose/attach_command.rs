@@ -12,13 +12,15 @@ use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::terminal::Streams;
 
-/// Connects this terminal to the main process of a running container, and ends with its exit code.
+/// Attaches this terminal to a container.
+///
+/// The exit code is that of the container's main process.
 #[derive(Debug, clap::Args)]
 pub(super) struct Attach {
     /// The keys that leave the container running, in place of ctrl-p,ctrl-q.
     #[arg(long, value_name = "keys")]
     detach_keys: Option<String>,
-    /// Number of the copy; by default the lowest one that runs.
+    /// Number of the replica; by default the lowest one that runs.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Don't pass standard input on.

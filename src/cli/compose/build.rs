@@ -8,7 +8,9 @@ use deploy::images::{BuildOptions, Context, bake_file, build_all};
 use super::images::{Quiet, on_fleet, remember};
 use super::invocation::Invocation;
 
-/// Builds the images of services on the project's home host, from the files on this machine.
+/// Builds the images of services.
+///
+/// The build runs on the project's home host, with the files from this machine.
 ///
 /// This needs the docker client here, and its buildx plugin for BuildKit. No container changes. The next
 /// "up" replaces those whose image has changed, on all hosts.

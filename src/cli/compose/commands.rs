@@ -113,7 +113,9 @@ impl Command {
     }
 }
 
-/// Runs a Compose project on all hosts, with the commands and flags of Docker Compose.
+/// Runs a Compose project across all hosts.
+///
+/// It takes the commands and flags of Docker Compose.
 ///
 /// Most of these commands need the admin socket of a server: run them there with sudo, or with a context.
 #[derive(Debug, clap::Parser)]
@@ -127,7 +129,7 @@ pub(crate) struct Compose {
 
 impl Compose {
     pub(crate) fn has_command(name: &str) -> bool {
-        <Command as clap::Subcommand>::has_subcommand(name)
+        name == "list" || <Command as clap::Subcommand>::has_subcommand(name)
     }
 
     pub(crate) async fn run(mut self, console: &mut Console<'_>) -> Result<u8> {

@@ -14,7 +14,9 @@ use super::invocation::Invocation;
 
 const COMMIT_MAX: Duration = Duration::from_hours(2);
 
-/// Makes an image from a running container, without its volumes. The image is on the container's host.
+/// Creates an image from a running container.
+///
+/// Volumes are left out. The image is on the container's host.
 #[derive(Debug, clap::Args)]
 pub(super) struct Commit {
     /// Author of the image.
@@ -23,7 +25,7 @@ pub(super) struct Commit {
     /// Instruction of a Dockerfile that is applied to the image, such as "ENV MODE=test".
     #[arg(short, long = "change", value_name = "instruction")]
     changes: Vec<String>,
-    /// Number of the copy; by default the lowest one that runs.
+    /// Number of the replica; by default the lowest one that runs.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Comment in the image's history.

@@ -24,7 +24,9 @@ enum Format {
     Table,
 }
 
-/// Checks the Compose files, and prints the project with its variables and defaults filled in.
+/// Validates and prints the Compose files.
+///
+/// Variables and defaults are filled in.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of Docker Compose")]
 pub(super) struct Config {

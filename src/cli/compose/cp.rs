@@ -30,7 +30,7 @@ const LINK: u32 = 1 << 27;
 /// How many parts of an archive wait between the network and the disk.
 const PARTS_MAX: usize = 8;
 
-/// Copies files or folders between this machine and the containers of a service.
+/// Copies files to or from containers.
 ///
 /// One of the two paths has the form SERVICE:PATH. The other one can be -, for a tar archive on standard
 /// input or output. A source that ends with /. stands for the content of a folder.
@@ -45,7 +45,7 @@ pub(super) struct Cp {
     /// If the source is a symbolic link, copy what it points to.
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Number of the copy. By default, files go to all copies and come from the first.
+    /// Number of the replica. By default, files go to all replicas and come from the first.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     pub(super) source: String,

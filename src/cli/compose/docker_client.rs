@@ -76,13 +76,15 @@ impl TemplatedVersion {
     }
 }
 
-/// Works on single containers of Compose projects, on whatever host they are.
+/// Inspects single containers on any host.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Container {
     Inspect(Inspect),
 }
 
-/// Prints what the Engines know of containers, as "docker container inspect" does on one host.
+/// Shows details of containers.
+///
+/// It prints the same as "docker container inspect", for containers on any host.
 #[derive(Debug, clap::Args)]
 pub(super) struct Inspect {
     #[command(flatten)]
@@ -90,7 +92,7 @@ pub(super) struct Inspect {
     /// json, or a template such as {{.State.Status}}.
     #[arg(long, value_name = "format", default_value = "json", value_parser = Format::parse)]
     format: Format,
-    /// The same as -format.
+    /// The same as --format.
     #[arg(long = "f", value_name = "format", value_parser = Format::parse)]
     short_format: Option<Format>,
     /// The names or the ids that "compose ps" shows.

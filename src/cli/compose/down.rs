@@ -28,7 +28,9 @@ enum Images {
     All,
 }
 
-/// Stops and removes the containers and the networks of the project. Its volumes stay.
+/// Removes the project's containers and networks.
+///
+/// Its volumes stay.
 ///
 /// The services of profiles that are not active keep running.
 #[derive(Debug, clap::Args)]

@@ -9,6 +9,7 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use cli_base::columns::printable;
 use cli_base::console::{Console, DONE, FAILED};
+use cli_base::listing::Listing;
 use cli_base::moment;
 use deploy::Fleet;
 use engines::Engines as _;
@@ -29,15 +30,16 @@ const LABELS: &str = "com.docker.compose.";
 /// How long an Engine may take for its past events. After that, they are printed when they come.
 const PAST_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Shows the events of the project's containers, on all hosts that have one.
+/// Follows the project's events.
+///
+/// They come from all hosts that have a container of the project.
 ///
 /// Events of the type "scheduler" say what the fleet does by itself, and why. With --since, they also have the exits, kills
 /// for memory, changes of health, moves and outages of the last week.
 #[derive(Debug, clap::Args)]
 pub(super) struct Events {
-    /// Print each event as an object of JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     /// Also show the events since this time, such as 2026-01-02T13:23:37Z or 42m.
     #[arg(long, value_name = "time", value_parser = moment::parse_moment)]
     since: Option<Timestamp>,
@@ -146,7 +148,7 @@ impl Watch<'_, '_> {
         let entries = view.map_or(&[][..], |view| &view.journal);
         let new = entries.iter().filter(|entry| entry.number > printed).map(Remembered::of_entry);
         for event in new.filter(|event| self.is_asked(event)) {
-            self.console.borrow_mut().print(event.line(self.flags.json))?;
+            self.console.borrow_mut().print(event.line(self.flags.listing.is_json()))?;
         }
         Ok(entries.last().map_or(0, |entry| entry.number))
     }
@@ -169,8 +171,9 @@ impl Watch<'_, '_> {
         let incidents = incidents.iter().map(|own| Remembered::of_incident(&self.way, own));
         let journal = view.iter().flat_map(|view| &view.journal).map(Remembered::of_entry);
         let remembered = incidents.chain(journal).filter(|event| self.is_asked(event));
-        let mut lines: Vec<_> =
-            remembered.map(|event| (event.time, event.line(self.flags.json))).collect();
+        let mut lines: Vec<_> = remembered
+            .map(|event| (event.time, event.line(self.flags.listing.is_json())))
+            .collect();
 
         let containers = view.map(|view| self.selection.of(view)).unwrap_or_default();
         let hosts = containers.iter().filter(|copy| copy.is_host_up).map(|copy| &copy.host);
@@ -282,7 +285,7 @@ impl Watch<'_, '_> {
         }
         attributes.retain(|name, _| !name.starts_with(LABELS) && !name.starts_with("portolan."));
         let id = actor.id?;
-        if self.flags.json {
+        if self.flags.listing.is_json() {
             let time = local_rfc3339(time);
             let event = serde_json::json!({
                 "action": action, "attributes": attributes, "host": host, "id": id,

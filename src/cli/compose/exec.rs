@@ -12,7 +12,9 @@ use super::containers::{Selection, engine_error};
 use super::invocation::Invocation;
 use super::terminal::{self, Streams, TerminalFlags};
 
-/// Runs a command in a running container, and ends with its exit code.
+/// Runs a command in a running container.
+///
+/// The exit code is that of the command.
 #[derive(Debug, clap::Args)]
 pub(super) struct Exec {
     /// Start the command, and don't wait for it.
@@ -21,7 +23,7 @@ pub(super) struct Exec {
     /// Variable of the command, as NAME=VALUE. A name alone takes the value from this shell or from .env.
     #[arg(short, long, value_name = "variable")]
     env: Vec<String>,
-    /// Number of the copy; by default the lowest one that runs.
+    /// Number of the replica; by default the lowest one that runs.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Give the command all capabilities.

@@ -13,10 +13,12 @@ use super::containers::engine_error;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 
-/// Writes the files of a running container as a tar archive, without its volumes.
+/// Exports a container's files as a tar archive.
+///
+/// The container must be running. Its volumes are left out.
 #[derive(Debug, clap::Args)]
 pub(super) struct Export {
-    /// Number of the copy; by default the lowest one that runs.
+    /// Number of the replica; by default the lowest one that runs.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Write to this file instead of standard output.

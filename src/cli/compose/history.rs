@@ -15,7 +15,12 @@ use super::format::TableOrJson;
 use super::invocation::{Invocation, ProgressStyle};
 use super::progress::{Ending, carry_out};
 
-/// Lists the last ten versions of the project.
+/// Lists the project's last ten versions.
+///
+/// CHANGES shows each changed service with its image and the first settings that differ. Values that may be secrets are left
+/// out. The state "failed" means that an update failed, and "partly back" that only some services were rolled back to this
+/// version. If "up" failed for another reason, the version is in effect, and its line ends with "its deployment failed:" and
+/// the reason, or says "failed at first" if the cluster has completed it since.
 #[derive(Debug, clap::Args)]
 pub(super) struct History {
     /// With json, each line is an object.
@@ -23,7 +28,9 @@ pub(super) struct History {
     format: TableOrJson,
 }
 
-/// Brings an earlier version of the project back, as an update that follows `rollback_config`.
+/// Returns to an earlier version of the project.
+///
+/// The update follows `rollback_config`.
 ///
 /// Volumes keep their data, and migrations don't run.
 #[derive(Debug, clap::Args)]

@@ -24,10 +24,26 @@ use super::progress::carry_out;
 /// Maximum number of lines in a list.
 const LINES_MAX: usize = 20;
 
-/// Gives the project another home host, or prints the present one.
+/// Shows or changes the project's home host.
 ///
-/// If the old home host is up, the project's volumes and writable paths move from there, and their services stop
+/// If the old home host is up, the project's volumes and writable bind mounts move from there, and their services stop
 /// meanwhile. Otherwise the command says what the new host lacks, and asks.
+///
+/// The services with writable bind mounts stop first. Each such path is copied to the same path on the new host and
+/// verified, including the paths of services that aren't deployed. Read-only bind mounts are copied if the new host lacks
+/// them, and their replicas are replaced one at a time. Then the volumes move, except those that a constraint keeps in
+/// place, and the services start again. Services with one replica and published ports follow.
+///
+/// The command never overwrites a path that has content. It asks for confirmation if the new host already has a writable
+/// bind mount, or other content at a read-only one; if a path is missing or empty there and isn't copied; if another project
+/// on the old host mounts the same data (stop both projects, and move one after the other); or if the project has written
+/// 200 paths or more, which is all that it remembers. While a lost home host hasn't been removed with "node rm", it asks
+/// about each writable bind mount, because that host may return with newer data. After "down", it moves no data and always
+/// asks.
+///
+/// It refuses to split data that two paths share through a symbolic link, or to leave the target of a link behind. It also
+/// refuses if a failed move has left a copy, marked by .NAME.portolan-arriving. Move that copy aside first, because the
+/// service may have written newer data since.
 #[derive(Debug, clap::Args)]
 pub(super) struct Home {
     /// Don't ask, although a service starts with other data or with none.
@@ -75,7 +91,7 @@ impl Home {
         let answer = answer?;
         if fleet.hosts().await?.hosts.get(to).is_some_and(|host| !host.is_server) {
             console.print_error(format_args!(
-                "{to} is no server, so commands can't run there, and each \"up\" sends the read-only paths of its own \
+                "{to} is no server, so commands can't run there, and each \"up\" syncs the read-only bind mounts of its own \
                  machine. \"portolan node promote {to}\" changes that."
             ))?;
         }

@@ -21,7 +21,7 @@ use super::engine_calls::Named;
 use super::format::Format;
 use super::invocation::Invocation;
 
-/// Lists the images of the project's containers.
+/// Lists the project's images.
 #[derive(Debug, clap::Args)]
 pub(super) struct Images {
     /// table, json for a list of objects, or a template such as {{.Repository}}.

@@ -35,6 +35,10 @@ pub(super) fn add_flags(root: Command) -> Command {
 
 /// The error for a command, if it is left out.
 pub(super) fn command_error(name: &str) -> Option<String> {
+    if name == "deploy" {
+        return Some("There is no command \"deploy\". Did you mean \"portolan up\"?".to_owned());
+    }
+
     let (_, reason) = COMMANDS.iter().find(|(own, _)| *own == name)?;
     Some(error(name, reason))
 }

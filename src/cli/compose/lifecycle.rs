@@ -21,7 +21,7 @@ pub(super) struct Grace {
     pub(super) timeout: Option<u32>,
 }
 
-/// Starts the stopped containers of the project.
+/// Starts stopped containers.
 #[derive(Debug, clap::Args)]
 pub(super) struct Start {
     /// End with 0 only when all containers run and are healthy.
@@ -35,7 +35,7 @@ pub(super) struct Start {
     services: Vec<String>,
 }
 
-/// Stops the containers of the project, and keeps them.
+/// Stops containers without removing them.
 #[derive(Debug, clap::Args)]
 pub(super) struct Stop {
     #[command(flatten)]
@@ -45,7 +45,9 @@ pub(super) struct Stop {
     services: Vec<String>,
 }
 
-/// Restarts the containers of the project. Changes in the files need "up".
+/// Restarts containers.
+///
+/// Changes in the files need "up".
 #[derive(Debug, clap::Args)]
 pub(super) struct Restart {
     /// Leave out the services that depend on these with "restart: true".
@@ -58,7 +60,9 @@ pub(super) struct Restart {
     services: Vec<String>,
 }
 
-/// Sets the number of containers of services, until the next "up".
+/// Sets the number of replicas.
+///
+/// The number holds until the next "up".
 #[derive(Debug, clap::Args)]
 pub(super) struct Scale {
     /// If a service is not deployed yet, leave out those that it depends on.

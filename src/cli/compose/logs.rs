@@ -40,17 +40,21 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// The cursors of containers, by host and id. A cursor is missing while its reader runs.
 type Cursors = BTreeMap<(String, String), Option<Cursor>>;
 
-/// Shows the output of containers, from all hosts.
+/// Shows container logs from all hosts.
+///
+/// With --all, lines are sorted by the clocks of their hosts, and --tail applies to each container. Sorting happens in
+/// memory, so the command fails above 512 MiB; select fewer services or a shorter time. Saved lines are cut after 64 KiB.
+/// Without --all, only existing containers are shown, so a script that waits for a line doesn't find an old one.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "these are Docker's flags")]
 pub(super) struct Logs {
-    /// Also show the saved logs of replaced, moved and failed copies, and sort all lines by time.
+    /// Also show the saved logs of replaced, moved and failed replicas, and sort all lines by time.
     #[arg(short, long)]
     all: bool,
     /// Keep showing new output, also of containers that are replaced or moved, until all have stopped.
     #[arg(short, long)]
     follow: bool,
-    /// Show only the copy with this number, of one service.
+    /// Show only the replica with this number, of one service.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Print no colours.

@@ -7,10 +7,12 @@ use cli_base::console::{Console, DONE};
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 
-/// Prints the address at which a port of a container is published, with a host in place of 0.0.0.0.
+/// Prints the address of a published port.
+///
+/// The address has a host in place of 0.0.0.0.
 #[derive(Debug, clap::Args)]
 pub(super) struct Port {
-    /// Number of the copy; by default the lowest one that runs.
+    /// Number of the replica; by default the lowest one that runs.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// Either tcp or udp.

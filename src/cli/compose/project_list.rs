@@ -12,7 +12,7 @@ use super::format::Format;
 use super::invocation::Invocation;
 use super::ps::{is_wanted, status};
 
-/// Lists the projects of the fleet.
+/// Lists the projects.
 #[derive(Debug, clap::Args)]
 pub(super) struct Ls {
     /// Also list the projects that are stopped.

@@ -18,7 +18,9 @@ const RAW: &str = "container_id: {{.ID}}\nimage: {{.Image}}\ncommand: {{.Command
     state:{{pad .State 1 0}}\nstatus:{{pad .Status 1 0}}\nnames: {{.Names}}\nlabels:{{pad .Labels 1 0}}\n\
     ports:{{pad .Ports 1 0}}\n";
 
-/// Lists the containers of the project: where each is and why, or why it has no place.
+/// Lists the project's containers on all hosts.
+///
+/// It shows where each container runs and why, or why it can't be placed.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Ps {

@@ -14,7 +14,9 @@ enum Policy {
     Always,
 }
 
-/// Pulls the images of services on the project's home host.
+/// Pulls the images of services.
+///
+/// The project's home host pulls them.
 ///
 /// No container changes. The next "up" replaces those whose image has changed, on all hosts.
 #[derive(Debug, clap::Args)]

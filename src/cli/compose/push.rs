@@ -7,7 +7,9 @@ use deploy::images::{Context, push_all};
 use super::images::{Quiet, on_fleet};
 use super::invocation::Invocation;
 
-/// Pushes the images that "build" has made on the project's home host, for services with the key "image".
+/// Pushes built images to their registry.
+///
+/// It pushes the images that "build" has made on the project's home host, for services with the key "image".
 #[derive(Debug, clap::Args)]
 pub(super) struct Push {
     /// End with 0 even if some images can't be pushed.

@@ -19,13 +19,18 @@ use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::removal::Steps;
 
-/// Removes stopped containers. The next "up" creates them anew.
+/// Removes stopped containers.
+///
+/// The next "up" creates them anew.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Rm {
     /// Don't ask.
     #[arg(short, long)]
     force: bool,
+    /// The same as --force.
+    #[arg(long)]
+    yes: bool,
     /// Stop the containers first.
     #[arg(short, long)]
     stop: bool,
@@ -62,7 +67,7 @@ impl Rm {
         }
         let names: Vec<_> = stopped.iter().map(|container| shown(&container.name)).collect();
         let intent = format!("Going to remove {}", names.join(", "));
-        if self.force || invocation.dry_run {
+        if self.force || self.yes || invocation.dry_run {
             console.print(intent)?;
         } else if !is_yes(&format!("{intent}. Go on?"), console)? {
             return Ok(DONE);

@@ -21,7 +21,9 @@ use super::one_off::OneOff;
 use super::progress::{Ending, INTERRUPTED, carry_out};
 use super::terminal::{Streams, TerminalFlags};
 
-/// Runs a command in a new container of a service, and ends with its exit code.
+/// Runs a command in a new container.
+///
+/// The exit code is that of the command.
 ///
 /// The service's dependencies start first. The container runs where the service's volumes are.
 #[derive(Debug, clap::Args)]

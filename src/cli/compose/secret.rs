@@ -20,7 +20,7 @@ use super::format::TableOrJson;
 use super::invocation::Invocation;
 use super::terminal::read_hidden_line;
 
-/// Keeps the secrets of a project in the cluster.
+/// Manages the project's secrets.
 ///
 /// They fill the variables of its files, and its secrets and configs with "external: true". A change counts from the
 /// next "up".
@@ -36,21 +36,23 @@ pub(super) struct Secret {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Guard(Guard),
-    #[command(alias = "list")]
     Ls(Ls),
     #[command(alias = "remove")]
     Rm(Rm),
     Set(Set),
 }
 
-/// Shows or sets whether "up" stops before it empties a variable of a running service, for all projects.
+/// Keeps "up" from emptying variables.
+///
+/// It shows or sets whether "up" stops before it empties a variable of a running service. The setting applies to all
+/// projects.
 #[derive(Debug, clap::Args)]
 struct Guard {
     #[arg(value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
     state: Option<String>,
 }
 
-/// Lists the secrets, without their values.
+/// Lists the secrets without their values.
 #[derive(Debug, clap::Args)]
 struct Ls {
     /// With json, each line is an object.
@@ -58,14 +60,18 @@ struct Ls {
     format: TableOrJson,
 }
 
-/// Removes secrets. Running containers and earlier versions keep their values.
+/// Removes secrets.
+///
+/// Running containers and earlier versions keep their values.
 #[derive(Debug, clap::Args)]
 struct Rm {
     #[arg(value_name = "name", required = true)]
     names: Vec<String>,
 }
 
-/// Adds or replaces a secret. Its value comes from standard input, so that no list of processes shows it.
+/// Adds or replaces a secret.
+///
+/// Its value comes from standard input, so that no list of processes shows it.
 #[derive(Debug, clap::Args)]
 struct Set {
     /// Make up a value of 48 hexadecimal digits, which is not shown.

@@ -18,7 +18,9 @@ use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::progress::carry_out;
 
-/// Sends a signal to the running containers. Those that it ends stay down until "start" or "up".
+/// Sends a signal to containers.
+///
+/// Those that it ends stay down until "start" or "up".
 #[derive(Debug, clap::Args)]
 pub(super) struct Kill {
     /// The signal, by its name or its number.
@@ -32,7 +34,9 @@ pub(super) struct Kill {
     pub(super) services: Vec<String>,
 }
 
-/// Freezes the processes of the running containers. They get no new connections.
+/// Pauses containers.
+///
+/// They get no new connections.
 #[derive(Debug, clap::Args)]
 pub(super) struct Pause {
     /// The services; by default all.
@@ -40,7 +44,7 @@ pub(super) struct Pause {
     pub(super) services: Vec<String>,
 }
 
-/// Lets paused containers go on.
+/// Resumes paused containers.
 #[derive(Debug, clap::Args)]
 pub(super) struct Unpause {
     /// The services; by default all.

@@ -42,7 +42,9 @@ const FIELDS: [&str; 11] = [
 ];
 const TABLE: &str = r"table {{.ID}}\t{{.Name}}\t{{.CPUPerc}}\t{{.MemUsage}}\t{{.MemPerc}}\t{{.NetIO}}\t{{.BlockIO}}\t{{.PIDs}}\t{{.Host}}";
 
-/// Shows what the containers use of processors, memory, network and disks, every two seconds.
+/// Shows the resource usage of containers.
+///
+/// It shows CPU, memory, network and disks every two seconds.
 ///
 /// A figure that is unknown is shown as --, and standard error says why.
 #[derive(Debug, clap::Args)]
@@ -50,7 +52,8 @@ pub(super) struct Stats {
     /// Also list the containers that don't run.
     #[arg(short, long)]
     all: bool,
-    /// table, json, or a template such as {{.CPUPerc}}, which may begin with "table".
+    /// table, json, or a template such as {{.CPUPerc}}, which may begin with "table". A template has Docker's fields, plus
+    /// {{.Host}} and {{.Service}}.
     #[arg(long, value_name = "format", default_value = "table", value_parser = parse_format)]
     format: Format,
     /// Print the figures once, and end.

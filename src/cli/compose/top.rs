@@ -2,17 +2,22 @@
 
 use anyhow::Result;
 use bollard::Docker;
-use cli_base::columns::{row, shown, table};
+use cli_base::columns::{row, shown};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use futures::StreamExt as _;
 
 use super::containers::service_of;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 
-/// Lists the processes of the running containers. Their ids are those of each host.
+/// Lists the processes in containers.
+///
+/// The process ids are those on each host.
 #[derive(Debug, clap::Args)]
 pub(super) struct Top {
+    #[command(flatten)]
+    listing: Listing,
     /// The services; by default all.
     #[arg(value_name = "service")]
     services: Vec<String>,
@@ -34,7 +39,8 @@ impl Top {
             let Ok(answer) = answer.map_err(|error| failure = Some(error)) else { continue };
             if rows.is_empty() {
                 let titles = answer.titles.iter().flatten().map(|title| shown(title));
-                rows.push(row(["SERVICE", "#"]).into_iter().chain(titles).collect());
+                let number = if self.listing.is_json() { "REPLICA" } else { "#" };
+                rows.push(row(["SERVICE", number]).into_iter().chain(titles).collect());
             }
             let number = container.instance.number.to_string();
             for process in answer.processes.into_iter().flatten() {
@@ -42,8 +48,8 @@ impl Top {
                 rows.push(own.iter().chain(&process).map(|cell| shown(cell)).collect());
             }
         }
-        if !rows.is_empty() {
-            console.print(table(&rows))?;
+        if !rows.is_empty() || self.listing.is_json() {
+            self.listing.print(&rows, console)?;
         }
         failure.map_or(Ok(DONE), Err)
     }

@@ -19,9 +19,14 @@ use super::removal::Steps;
 use super::renewal::Renewal;
 use super::subnets;
 
-/// Deploys the project, or brings it up to date, and shows its logs.
+/// Deploys or updates the project.
+///
+/// Without --detach, it then shows the logs.
 ///
 /// Ctrl-C ends this command, and leaves the deployment running.
+///
+/// With the log driver "none", the output is read from the containers once all services have started, so earlier lines are
+/// missing.
 #[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Up {
@@ -49,7 +54,7 @@ pub(super) struct Up {
     /// Replace the containers of the named services, and give them new anonymous volumes.
     #[arg(short = 'V', long, conflicts_with = "no_recreate")]
     renew_anon_volumes: bool,
-    /// Take the data along where a volume gains or loses x-per-copy. Its services stop for that.
+    /// Take the data along where a volume gains or loses x-per-replica. Its services stop for that.
     #[arg(long, conflicts_with = "no_recreate")]
     convert: bool,
     /// Create the containers, but don't start them.
@@ -76,7 +81,9 @@ pub(super) struct Up {
     services: Vec<String>,
 }
 
-/// Creates the containers of the project, and doesn't start them. Unchanged services keep running.
+/// Creates containers without starting them.
+///
+/// Unchanged services keep running.
 #[derive(Debug, clap::Args)]
 pub(super) struct Create {
     /// Replace the containers of the named services even if nothing has changed.

@@ -8,7 +8,9 @@ use super::invocation::Invocation;
 /// Tools choose their flags by the first number, so that is the release of Docker Compose whose commands these are.
 pub(super) const VERSION: &str = concat!("5.5.1-portolan.", env!("CARGO_PKG_VERSION"));
 
-/// Prints the version of Docker Compose whose commands these are, and after it that of Portolan.
+/// Prints the supported Docker Compose version.
+///
+/// The version of Portolan follows.
 #[derive(Debug, clap::Args)]
 pub(super) struct Version {
     /// Print only the number.

@@ -16,7 +16,7 @@ use super::engine_calls::Named;
 use super::format::{Format, add_labels};
 use super::invocation::Invocation;
 
-/// Lists the named volumes that the project has created, each with its host.
+/// Lists the project's named volumes.
 #[derive(Debug, clap::Args)]
 pub(super) struct Volumes {
     /// table, json for an object on each line, or a template such as {{.Name}}.

@@ -12,7 +12,9 @@ use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::removal::Steps;
 
-/// Waits until the running containers of services have ended, and ends with the exit code of the last one.
+/// Waits until containers have exited.
+///
+/// The exit code is that of the last container.
 #[derive(Debug, clap::Args)]
 pub(super) struct Wait {
     /// Remove the whole project afterwards.

@@ -19,7 +19,7 @@ pub(super) enum Autopilot {
     State(State),
 }
 
-/// Shows the configuration of Autopilot.
+/// Shows Autopilot's configuration.
 #[derive(Debug, clap::Args)]
 #[command(name = "get-config")]
 pub(super) struct GetConfig {
@@ -29,7 +29,9 @@ pub(super) struct GetConfig {
     args: Vec<String>,
 }
 
-/// Changes the configuration of Autopilot. Options without a flag stay as they are.
+/// Changes Autopilot's configuration.
+///
+/// Options without a flag stay as they are.
 #[derive(Debug, clap::Args)]
 #[command(name = "set-config")]
 pub(super) struct SetConfig {
@@ -65,7 +67,9 @@ pub(super) struct SetConfig {
     args: Vec<String>,
 }
 
-/// Shows which servers are healthy, and how many may fail.
+/// Shows the health of the servers.
+///
+/// It also shows how many servers may fail.
 #[derive(Debug, clap::Args)]
 pub(super) struct State {
     #[command(flatten)]

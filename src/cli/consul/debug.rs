@@ -29,7 +29,9 @@ const LOG_BYTES_MAX: usize = 64 << 20;
 /// What can be captured, in the order in which it is printed.
 const TARGETS: [&str; 6] = ["metrics", "logs", "pprof", "host", "agent", "cluster"];
 
-/// Records metrics, logs and status of the agent for a while, and saves them in one archive.
+/// Saves the agent's metrics, logs and status.
+///
+/// It records them for a while, and writes one archive.
 #[derive(Debug, clap::Args)]
 pub(super) struct Debug {
     #[command(flatten)]
@@ -38,7 +40,7 @@ pub(super) struct Debug {
     #[arg(long, value_name = "bool", action = clap::ArgAction::Set, default_value_t = true)]
     archive: bool,
     /// What to capture: metrics, logs, host, agent or cluster; may be repeated; by default
-    /// everything. pprof is accepted, but this program does not have it.
+    /// everything. pprof is accepted, but Portolan does not have it.
     #[arg(long, value_name = "value")]
     capture: Vec<String>,
     /// How long to capture, at least 10s.

@@ -14,7 +14,9 @@ use super::membership::usage;
 /// Maximum size of a compiled pattern, in bytes.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 
-/// Sends an event to all agents, or to those that match the filters.
+/// Sends an event to the agents.
+///
+/// Without filters, all agents get it.
 #[derive(Debug, clap::Args)]
 pub(super) struct Event {
     #[command(flatten)]
@@ -37,7 +39,7 @@ pub(super) struct Filters {
     /// Only agents with a service whose name matches this regular expression.
     #[arg(long, value_name = "string", default_value = "")]
     service: String,
-    /// Only agents on which a service that matches -service has a tag that matches this expression.
+    /// Only agents on which a service that matches --service has a tag that matches this expression.
     #[arg(long, value_name = "string", default_value = "")]
     tag: String,
 }

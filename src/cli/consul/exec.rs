@@ -15,7 +15,9 @@ use config::parse_duration;
 use super::event::Filters;
 use super::membership::usage;
 
-/// With a service and a command, short for "compose exec". Consul's remote execution is not supported.
+/// With a service and a command, short for "compose exec".
+///
+/// Consul's remote execution is not supported.
 ///
 /// "portolan compose exec --help" has the flags for a container. Those below are Consul's.
 #[derive(Debug, clap::Args)]
@@ -39,7 +41,7 @@ pub(super) struct Exec {
     /// How long to wait for replication before the request is sent.
     #[arg(long = "wait-repl", value_name = "duration", default_value = "200ms", value_parser = parse_duration)]
     wait_repl: Duration,
-    #[arg(value_name = "COMMAND")]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     args: Vec<String>,
 }
 
@@ -54,7 +56,7 @@ impl Exec {
         filters.check()?;
         drop(target.open()?); // reports a wrong address or token file first
         console.fail(
-            "Remote execution is not supported: agents of this program do not run commands for \
+            "Remote execution is not supported: agents of Portolan do not run commands for \
              others. Nothing was sent. Use SSH or a configuration management tool instead. \
              \"portolan compose exec SERVICE COMMAND\" runs a command in a container.",
         )

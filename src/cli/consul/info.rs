@@ -8,7 +8,7 @@ use cli_base::target::Target;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Shows internal statistics of the agent, for debugging.
+/// Shows the agent's internal statistics.
 #[derive(Debug, clap::Args)]
 pub(super) struct Info {
     #[command(flatten)]

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use cli_base::answer::Answer;
+use cli_base::api::Api;
 use cli_base::console::{Console, DONE};
+use cli_base::listing::{Listing, print_json};
 use cli_base::target::Target;
 use reqwest::Method;
 use serde::Deserialize;
@@ -15,10 +17,15 @@ use super::membership::usage;
 /// Maximum number of nodes that relay a response. Source: Consul HTTP API, "Keyring".
 const RELAY_FACTOR_MAX: i64 = 5;
 
-/// Shows and changes the keys that encrypt gossip between agents.
+/// Manages the gossip encryption keys.
 ///
-/// To replace a key, install the new one, make it the primary one with -use, and remove the old
+/// To replace a key, install the new one, make it the primary one with --use, and remove the old
 /// one.
+///
+/// The command also covers datacenters that were joined with "join --wan", if they share a gossip key with this one. The
+/// request is encrypted with that key, so no other datacenter can read or change keys. A secure cluster never takes part. If
+/// a datacenter is down, the command fails, but the others have made the change. Repeat the command until it succeeds before
+/// you take the next step.
 #[derive(Debug, clap::Args)]
 pub(super) struct Keyring {
     #[command(flatten)]
@@ -49,6 +56,8 @@ pub(super) struct Keyring {
     /// Make this installed key the primary one, with which members encrypt.
     #[arg(long = "use", value_name = "string", default_value = "")]
     make_primary: String,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -91,6 +100,9 @@ impl Keyring {
             return console
                 .fail("Error validating local-only: local-only can only be set for list requests");
         }
+        if self.listing.is_json() && !changes.is_empty() {
+            return console.fail("--format json needs --list or --list-primary");
+        }
         let relay = self.relay_factor.to_string();
         let mut query = Vec::new();
         if self.relay_factor > 0 {
@@ -107,15 +119,36 @@ impl Keyring {
         if self.local_only {
             query.push(("local-only", "true"));
         }
-        let which = if self.list_primary { "primary encryption keys" } else { "encryption keys" };
-        console.print(format_args!("==> Gathering installed {which}..."))?;
-        let answer = api.get("operator/keyring", &query).await;
-        let rings = answer.and_then(|answer| answer.list::<Ring>());
-        for ring in rings.context("error")? {
-            let keys = if self.list_primary { &ring.primary_keys } else { &ring.keys };
-            console.print(format_ring(&ring, keys))?;
+        self.print_keys(&api, &query, console).await.map(|()| DONE)
+    }
+
+    async fn print_keys(
+        &self,
+        api: &Api,
+        query: &[(&str, &str)],
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        if !self.listing.is_json() {
+            let which =
+                if self.list_primary { "primary encryption keys" } else { "encryption keys" };
+            console.print(format_args!("==> Gathering installed {which}..."))?;
         }
-        Ok(DONE)
+        let answer = api.get("operator/keyring", query).await;
+        let rings = answer.and_then(|answer| answer.list::<Ring>()).context("error")?;
+
+        let mut objects = Vec::new();
+        for ring in &rings {
+            let keys = if self.list_primary { &ring.primary_keys } else { &ring.keys };
+            if self.listing.is_json() {
+                let Ring { datacenter, wan, num_nodes, messages, .. } = ring;
+                objects.push(json!({
+                    "Datacenter": datacenter, "WAN": wan, "Keys": keys, "NumNodes": num_nodes, "Messages": messages,
+                }));
+            } else {
+                console.print(format_ring(ring, keys))?;
+            }
+        }
+        if self.listing.is_json() { print_json(&objects, console) } else { Ok(()) }
     }
 }
 
@@ -168,7 +201,7 @@ mod tests {
     #[test]
     fn wrong_arguments_are_reported() {
         let table: [(&[&str], &str); 4] = [
-            (&["keyring"], "Shows and changes the keys that encrypt gossip"),
+            (&["keyring"], "Manages the gossip encryption keys"),
             (&["keyring", "-list", "-use=x"], "Only a single action is allowed\n"),
             (
                 &["keyring", "-list", "-relay-factor=6"],

@@ -9,6 +9,7 @@ use cli_base::columns::pairs;
 use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
 use cli_base::input::{decode_base64, read_input};
+use cli_base::listing::{Listing, print_json};
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use config::parse_integer;
@@ -30,7 +31,7 @@ pub(super) enum Kv {
     Import(Import),
 }
 
-/// Prints the value of a key, or lists the keys with a prefix.
+/// Prints a value, or lists keys.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(super) struct Get {
@@ -48,26 +49,31 @@ pub(super) struct Get {
     /// Show all keys with the prefix.
     #[arg(long)]
     recurse: bool,
-    /// With -keys, list only the part of each key up to the first separator after the prefix.
+    /// With --keys, list only the part of each key up to the first separator after the prefix.
     #[arg(long, value_name = "string", default_value = "/")]
     separator: String,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(value_name = "KEY_OR_PREFIX")]
     args: Vec<String>,
 }
 
-/// Writes a key. DATA is the value, @ and the name of a file, or - for standard input.
+/// Writes a key.
+///
+/// DATA is the value, @ and the name of a file, or - for standard input. If only one word follows KEY, that word is the
+/// value, even if it looks like a flag.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(super) struct Put {
     #[command(flatten)]
     target: Servers,
-    /// Acquire the lock on the key for -session.
+    /// Acquire the lock on the key for --session.
     #[arg(long)]
     acquire: bool,
     /// Decode DATA from base64.
     #[arg(long)]
     base64: bool,
-    /// Write only if the modify index of the key is still -modify-index; 0 means that the key must
+    /// Write only if the modify index of the key is still --modify-index; 0 means that the key must
     /// not exist.
     #[arg(long)]
     cas: bool,
@@ -75,29 +81,29 @@ pub(super) struct Put {
     #[arg(long, value_name = "uint", default_value_t = 0)]
     #[arg(value_parser = parse_integer::<u64>)]
     flags: u64,
-    /// Index for -cas.
+    /// Index for --cas.
     #[arg(long = "modify-index", value_name = "uint")]
     #[arg(value_parser = parse_integer::<u64>)]
     modify_index: Option<u64>,
-    /// Release the lock that -session holds on the key.
+    /// Release the lock that --session holds on the key.
     #[arg(long)]
     release: bool,
-    /// Id of the session for -acquire and -release.
+    /// Id of the session for --acquire and --release.
     #[arg(long, value_name = "id", default_value = "")]
     session: String,
-    #[arg(value_name = "KEY [DATA]")]
+    #[arg(value_name = "KEY [DATA]", allow_hyphen_values = true)]
     args: Vec<String>,
 }
 
-/// Deletes a key, or all keys with a prefix.
+/// Deletes a key or a prefix.
 #[derive(Debug, clap::Args)]
 pub(super) struct Delete {
     #[command(flatten)]
     target: Servers,
-    /// Delete only if the modify index of the key is still -modify-index.
+    /// Delete only if the modify index of the key is still --modify-index.
     #[arg(long)]
     cas: bool,
-    /// Index for -cas.
+    /// Index for --cas.
     #[arg(long = "modify-index", value_name = "uint", default_value_t = 0)]
     #[arg(value_parser = parse_integer::<u64>)]
     modify_index: u64,
@@ -145,10 +151,19 @@ impl Get {
         if key.is_empty() && !self.recurse && !self.keys {
             return console.fail("Error! Missing KEY argument");
         }
+        if self.listing.is_json() && !self.keys {
+            return console.fail(
+                "--format json needs --keys. \"kv export\" prints keys with their values as JSON.",
+            );
+        }
         let api = self.target.open()?;
         if self.keys {
             let query = [("keys", ""), ("separator", self.separator.as_str())];
-            for key in list::<String>(&api, key, &query).await? {
+            let keys = list::<String>(&api, key, &query).await?;
+            if self.listing.is_json() {
+                return print_json(&keys, console).map(|()| DONE);
+            }
+            for key in keys {
                 console.print(key)?;
             }
         } else if self.recurse {
@@ -254,8 +269,8 @@ impl Put {
         Ok(DONE)
     }
 
-    /// Sends the write. Returns false if the key was not written, because the condition of -cas,
-    /// -acquire or -release did not hold.
+    /// Sends the write. Returns false if the key was not written, because the condition of --cas,
+    /// --acquire or --release did not hold.
     async fn send(&self, key: &str, data: Vec<u8>) -> Result<bool> {
         let flags = self.flags.to_string();
         let index = self.modify_index.unwrap_or_default().to_string();
@@ -280,7 +295,7 @@ impl Delete {
             [slashes] if self.recurse && is_slashes(slashes) => {
                 return console.fail(format_args!(
                     "Error! The prefix {slashes:?} has only slashes; nothing was deleted. To \
-                     delete all keys, leave the prefix out: kv delete -recurse"
+                     delete all keys, leave the prefix out: kv delete --recurse"
                 ));
             }
             [key] => key.strip_prefix('/').unwrap_or(key),

@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 
 use super::kv::{Pair, key_path, list};
 
-/// Prints all keys with a prefix as JSON, for `kv import`.
+/// Prints keys as JSON.
+///
+/// It prints all keys with the prefix, in the form that "kv import" reads.
 #[derive(Debug, clap::Args)]
 pub(super) struct Export {
     #[command(flatten)]
@@ -24,8 +26,9 @@ pub(super) struct Export {
     args: Vec<String>,
 }
 
-/// Writes the keys that `kv export` has printed. DATA is the JSON, @ and the name of a file, or -
-/// for standard input.
+/// Imports the output of "kv export".
+///
+/// DATA is the JSON, @ and the name of a file, or - for standard input.
 #[derive(Debug, clap::Args)]
 pub(super) struct Import {
     #[command(flatten)]

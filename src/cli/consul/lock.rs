@@ -19,10 +19,13 @@ use super::key_lock::{KeyLock, SESSION_TTL, join_key};
 use super::semaphore::Semaphore;
 use super::session::Created;
 
-/// The exit code if -child-exit-code is set and the command has failed.
+/// The exit code if --child-exit-code is set and the command has failed.
 const CHILD_FAILED: u8 = 2;
 
-/// Acquires a lock below a prefix, runs a command, and stops the command if the lock is lost.
+/// Runs a command while holding a lock.
+///
+/// The lock is a key below PREFIX. The command is stopped if the lock is lost. All words from CHILD on belong to that
+/// command.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(super) struct Lock {
@@ -51,13 +54,13 @@ pub(super) struct Lock {
     /// How long to wait for the lock; 0 waits forever.
     #[arg(long, value_name = "duration", default_value = "0", value_parser = parse_duration)]
     timeout: Duration,
-    /// Same as -timeout.
+    /// Same as --timeout.
     #[arg(long, value_name = "duration", default_value = "0", value_parser = parse_duration)]
     r#try: Duration,
     /// Print each step.
     #[arg(long)]
     verbose: bool,
-    #[arg(value_name = "PREFIX CHILD")]
+    #[arg(value_name = "PREFIX CHILD", trailing_var_arg = true)]
     args: Vec<String>,
 }
 
@@ -212,7 +215,7 @@ impl Lock {
         Ok(answer.json::<Created>()?.id)
     }
 
-    /// Prints a line if -verbose is set.
+    /// Prints a line if --verbose is set.
     fn trace(&self, console: &mut Console<'_>, line: impl std::fmt::Display) -> Result<()> {
         if self.verbose { console.print(line) } else { Ok(()) }
     }

@@ -20,9 +20,11 @@ const GITHUB_BYTES_MAX: usize = 1 << 20;
 const NO_JWT: &str = "Missing required '-bearer-token-file' flag. In GitHub Actions, give the job \
     \"permissions: id-token: write\" instead. In GitLab, name PORTOLAN_ID_TOKEN in its \"id_tokens\"";
 
-/// Exchanges a JWT for a token, and writes the secret of that token to a file.
+/// Exchanges a JWT for an ACL token.
 ///
-/// The JWT comes from -bearer-token-file, or else from the variable PORTOLAN_ID_TOKEN, or else from GitHub Actions.
+/// The secret of the token is written to a file.
+///
+/// The JWT comes from --bearer-token-file, or else from the variable PORTOLAN_ID_TOKEN, or else from GitHub Actions.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Login {
     #[command(flatten)]
@@ -49,7 +51,9 @@ pub(crate) struct Login {
     args: Vec<String>,
 }
 
-/// Destroys the token with which it is called. That token must come from "login".
+/// Destroys the current ACL token.
+///
+/// That token must come from "login".
 #[derive(Debug, clap::Args)]
 pub(crate) struct Logout {
     #[command(flatten)]
@@ -68,11 +72,11 @@ impl Login {
             self.token_sink_file.as_ref().context("Missing required '-token-sink-file' flag")?;
         // The file is replaced, which would destroy a device such as /dev/stdout.
         if sink.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-            bail!("-token-sink-file must be a regular file, and {} is not", sink.display());
+            bail!("--token-sink-file must be a regular file, and {} is not", sink.display());
         }
         let meta: Option<BTreeMap<_, _>> =
             self.meta.iter().map(|pair| pair.split_once('=')).collect();
-        let meta = meta.context("-meta must have the form KEY=VALUE")?;
+        let meta = meta.context("--meta must have the form KEY=VALUE")?;
         let api = self.target.open_anonymously()?.announcing(None);
         let jwt = self.jwt().await?;
         let body = serde_json::to_vec(
@@ -100,7 +104,7 @@ impl Login {
         };
         match given {
             Some(_) if self.audience.is_some() => {
-                bail!("-audience can't change a JWT from a file or a variable")
+                bail!("--audience can't change a JWT from a file or a variable")
             }
             Some(jwt) => Ok(jwt),
             None => {

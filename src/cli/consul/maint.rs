@@ -15,9 +15,11 @@ const NODE_CHECK: &str = "_node_maintenance";
 /// The id of the check for a service in maintenance mode begins with this text.
 const SERVICE_CHECK: &str = "_service_maintenance:";
 
-/// Puts a node or one of its services into maintenance mode, in which it receives no traffic.
+/// Turns maintenance mode on or off.
 ///
-/// Without -enable and -disable, shows what is in maintenance mode.
+/// A node or a service in maintenance mode receives no traffic.
+///
+/// Without --enable and --disable, shows what is in maintenance mode.
 #[derive(Debug, clap::Args)]
 pub(super) struct Maint {
     #[command(flatten)]
@@ -56,11 +58,11 @@ struct Check {
 
 impl Maint {
     pub(super) async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        // Without this check, "maint -enable web" would put the whole node into maintenance mode.
+        // Without this check, "maint --enable web" would put the whole node into maintenance mode.
         if let Some(extra) = self.args.first() {
             return console.fail(format_args!(
                 "Unexpected argument {extra:?}; nothing was changed. For one service, use \
-                 -service={extra}"
+                 --service={extra}"
             ));
         }
         if self.enable && self.disable {
@@ -72,10 +74,10 @@ impl Maint {
         if self.service.is_some() && !self.enable && !self.disable {
             return console.fail("Service requires either -enable or -disable");
         }
-        // If $ID is empty, "-service=$ID" selects the whole node in Consul's command line.
+        // If $ID is empty, "--service=$ID" selects the whole node in Consul's command line.
         if self.service.as_deref() == Some("") {
             return console.fail(
-                "Service id is empty; nothing was changed. For the whole node, leave -service out",
+                "Service id is empty; nothing was changed. For the whole node, leave --service out",
             );
         }
         if self.enable || self.disable {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result};
-use cli_base::columns::{row, table};
+use cli_base::columns::row;
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::target::Target;
 use serde::Deserialize;
 
@@ -14,9 +15,9 @@ use super::event::compile;
 /// The exit code if no member matches, as in Consul.
 const NO_MATCH: u8 = 2;
 
-/// Lists the agents of the cluster with their address and status.
+/// Lists the agents and their status.
 ///
-/// Build is the version of Consul that clients see. -detailed shows this program's own version.
+/// Build is the version of Consul that clients see. --detailed shows Portolan's own version.
 #[derive(Debug, clap::Args)]
 pub(super) struct Members {
     #[command(flatten)]
@@ -33,6 +34,8 @@ pub(super) struct Members {
     /// Show the servers of all datacenters.
     #[arg(long)]
     wan: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -60,6 +63,9 @@ impl Members {
         members.retain(|member| status.is_match(member.status_name()));
         members.sort_by(|a, b| (&a.name, a.tag("segment")).cmp(&(&b.name, b.tag("segment"))));
         if members.is_empty() {
+            if self.listing.is_json() {
+                console.print("[]")?;
+            }
             return Ok(NO_MATCH);
         }
         let mut rows = Vec::new();
@@ -71,7 +77,7 @@ impl Members {
             rows.push(row(head));
             rows.extend(members.iter().map(Member::short));
         }
-        console.print(table(&rows))?;
+        self.listing.print(&rows, console)?;
         Ok(DONE)
     }
 }

@@ -17,7 +17,9 @@ use super::table::COMMANDS;
 /// What the agent's error contains if no member has the name.
 const NO_MEMBER: &str = "No node found with name";
 
-/// Makes the agent join a cluster, through the address of any member.
+/// Joins the agent to a cluster.
+///
+/// ADDRESS is that of any member.
 ///
 /// This is for a running agent that is configured already. "cluster join" sets up a new host.
 #[derive(Debug, clap::Args)]
@@ -31,8 +33,9 @@ pub(super) struct Join {
     args: Vec<String>,
 }
 
-/// Makes the agent leave the cluster and stop. It joins again at its next start; "systemctl disable
-/// portolan" keeps it from starting at boot.
+/// Leaves the cluster and stops the agent.
+///
+/// It joins again at its next start; "systemctl disable portolan" keeps it from starting at boot.
 #[derive(Debug, clap::Args)]
 pub(super) struct Leave {
     #[command(flatten)]
@@ -41,7 +44,9 @@ pub(super) struct Leave {
     args: Vec<String>,
 }
 
-/// Marks a failed member as left, so that its node is removed from the catalog.
+/// Removes a failed member.
+///
+/// The member is marked as left, and its node is removed from the catalog.
 #[derive(Debug, clap::Args)]
 #[command(name = "force-leave")]
 pub(super) struct ForceLeave {
@@ -50,14 +55,16 @@ pub(super) struct ForceLeave {
     /// Also remove the member from the list of members.
     #[arg(long)]
     prune: bool,
-    /// Take NAME only as NODE.DATACENTER, a server of "members -wan".
+    /// Take NAME only as NODE.DATACENTER, a server of "members --wan".
     #[arg(long)]
     wan: bool,
     #[arg(value_name = "NAME")]
     args: Vec<String>,
 }
 
-/// Makes the agent read its configuration again, and names the changed options that need a restart.
+/// Reloads the agent's configuration.
+///
+/// It names the changed options that need a restart.
 #[derive(Debug, clap::Args)]
 pub(super) struct Reload {
     #[command(flatten)]

@@ -8,7 +8,7 @@ use cli_base::console::{Console, DONE};
 use cli_base::target::Target;
 use reqwest::{Method, Response};
 
-/// Shows the log lines of the agent as they are written, until this command is interrupted.
+/// Follows the agent's log.
 #[derive(Debug, clap::Args)]
 pub(super) struct Monitor {
     #[command(flatten)]

@@ -5,8 +5,9 @@ use cli_base::answer::Answer;
 use cli_base::columns::{row, table};
 use cli_base::commands::{Group, Run};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::{Listing, print_json};
 use cli_base::target::Servers;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::autopilot::Autopilot;
 use super::verify::Verify;
@@ -42,10 +43,15 @@ pub enum Operator {
     /// Lists and removes the servers in Raft, and transfers leadership.
     #[command(subcommand)]
     Raft(Raft),
-    /// Compares the data of all servers, and has each read its files back.
+    /// Checks the servers' data for damage.
+    ///
+    /// It compares the data of all servers, and each server reads its files back.
     ///
     /// The servers do both by themselves from time to time. This does it at once, while writes go on. A damaged server
     /// begins to heal. The exit code is 0 if all is sound, 1 if a server could not be checked, and 2 if damage was found.
+    ///
+    /// It needs the permission operator = "write". For "portolan zookeeper", add
+    /// --http-addr=unix://DATADIR/portolan/admin.sock. "portolan etcd" has no such socket.
     Verify(Verify),
 }
 
@@ -57,16 +63,22 @@ pub(super) enum Raft {
     TransferLeader(TransferLeader),
 }
 
-/// Lists the servers in Raft, with the leader and the voters.
+/// Lists the Raft servers.
+///
+/// It marks the leader and the voters.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListPeers {
     #[command(flatten)]
     target: Servers,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Removes a server from Raft, by its name, its address or its id.
+/// Removes a server from Raft.
+///
+/// Name the server by its name, its address or its id.
 #[derive(Debug, clap::Args)]
 pub(super) struct RemovePeer {
     #[command(flatten)]
@@ -108,7 +120,7 @@ struct Configuration {
     servers: Vec<Server>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Server {
     #[serde(rename = "ID")]
@@ -139,6 +151,10 @@ impl ListPeers {
         let path = "operator/raft/configuration";
         let found = self.target.open()?.get_json::<Configuration>(path, &[]).await;
         let found = found.context("Error getting peers: Failed to retrieve raft configuration")?;
+        if self.listing.is_json() {
+            return print_json(&found.servers, console).map(|()| DONE);
+        }
+
         let mut rows = vec![row(["Node", "ID", "Address", "State", "Voter", "RaftProtocol"])];
         rows.extend(found.servers.iter().map(|server| {
             let state = if server.leader { "leader" } else { "follower" };
@@ -200,7 +216,7 @@ impl RemovePeer {
                 bail!("Error removing peer: there is no server {name}; the servers are {names}")
             }
             _ => bail!(
-                "Error removing peer: several servers have the name {name}; choose one with -id, \
+                "Error removing peer: several servers have the name {name}; choose one with --id, \
                  from \"operator raft list-peers\""
             ),
         }
@@ -212,7 +228,7 @@ impl TransferLeader {
         if let Some(extra) = self.args.first() {
             return console.fail(format_args!(
                 "Error transfering leadership: unexpected argument {extra:?}; to name the new \
-                 leader, use -id={extra}"
+                 leader, use --id={extra}"
             ));
         }
         let id = self.id.filter(|id| !id.is_empty());

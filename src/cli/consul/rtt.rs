@@ -9,8 +9,9 @@ use serde::Deserialize;
 use super::event::node_name;
 use super::membership::usage;
 
-/// Estimates the network round trip time between two nodes. By default, the second node is that of
-/// the agent.
+/// Estimates the round-trip time between two nodes.
+///
+/// By default, the second node is that of the agent.
 #[derive(Debug, clap::Args)]
 pub(super) struct Rtt {
     #[command(flatten)]
@@ -69,7 +70,7 @@ impl Coordinate {
 /// The coordinate of a node. Only coordinates of the same area can be compared.
 struct Position {
     node: String,
-    /// The network segment, or with -wan the area.
+    /// The network segment, or with --wan the area.
     area: String,
     coordinate: Coordinate,
 }

@@ -19,14 +19,16 @@ const USER_NAMED: &[&str] =
 /// How the agent's error for an unknown service begins.
 const UNKNOWN_SERVICE: &str = "Unknown service";
 
-/// Registers services with the local agent, and deregisters them.
+/// Registers and deregisters services.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Services {
     Register(Box<Register>),
     Deregister(Box<Deregister>),
 }
 
-/// Registers services with the local agent, from flags or from files in JSON or HCL.
+/// Registers services with the local agent.
+///
+/// They come from flags, or from files in JSON or HCL.
 #[derive(Debug, clap::Args)]
 pub(super) struct Register {
     #[command(flatten)]
@@ -60,8 +62,9 @@ pub(super) struct Register {
     args: Vec<String>,
 }
 
-/// Deregisters services from the local agent, by id or by the files with which they were
-/// registered.
+/// Deregisters services from the local agent.
+///
+/// Name them by id, or by the files with which they were registered.
 #[derive(Debug, clap::Args)]
 pub(super) struct Deregister {
     #[command(flatten)]

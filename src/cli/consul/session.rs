@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result};
-use cli_base::columns::{pairs, row, table};
+use cli_base::columns::{pairs, row};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use config::{format_duration, parse_duration};
@@ -14,7 +15,7 @@ use serde_json::{Map, Value, json};
 /// How the agent's error for an unknown session begins.
 pub(super) const UNKNOWN_SESSION: &str = "Session id ";
 
-/// Creates, shows, renews and destroys the sessions that hold locks.
+/// Manages the sessions that hold locks.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Session {
     Create(Create),
@@ -54,7 +55,7 @@ pub(super) struct Create {
     args: Vec<String>,
 }
 
-/// Destroys a session, which releases its locks.
+/// Destroys a session and releases its locks.
 #[derive(Debug, clap::Args)]
 pub(super) struct Destroy {
     #[command(flatten)]
@@ -80,11 +81,13 @@ pub(super) struct List {
     /// Show only sessions of this node.
     #[arg(long, value_name = "node")]
     node: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Renews a session, so that its TTL starts again.
+/// Renews a session's TTL.
 #[derive(Debug, clap::Args)]
 pub(super) struct Renew {
     #[command(flatten)]
@@ -147,7 +150,7 @@ impl Create {
         };
         for (flag, text) in [("lock-delay", &self.lock_delay), ("ttl", &self.ttl)] {
             if let Some(Err(why)) = text.as_deref().map(parse_duration) {
-                return console.fail(format_args!("-{flag}: {why}"));
+                return console.fail(format_args!("--{flag}: {why}"));
             }
         }
         set("Name", self.name);
@@ -212,7 +215,7 @@ impl List {
                 &entry.behavior,
             ])
         }));
-        console.print(table(&rows))?;
+        self.listing.print(&rows, console)?;
         Ok(DONE)
     }
 }
@@ -304,7 +307,7 @@ mod tests {
             COMMANDS.run_with(&["session", "renew", "i"], &[(404, "Session id 'i' not found")]);
         assert_eq!((code, err.as_str()), (1, "Error! No session exists with id: i\n"));
         let (code, _, err, _) = COMMANDS.run_with(&["session", "create", "-ttl=5"], &[]);
-        assert!(code == 1 && err.starts_with("-ttl: invalid duration"), "{err}");
+        assert!(code == 1 && err.starts_with("--ttl: invalid duration"), "{err}");
         let (code, out, _, _) = COMMANDS.run_with(&["session", "destroy", "i"], &[(200, "true")]);
         assert_eq!((code, out.as_str()), (0, "Destroyed session: i\n"));
     }

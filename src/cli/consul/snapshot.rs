@@ -28,7 +28,7 @@ const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 const NOT_IMPORTED: &str = "x-portolan-not-imported";
 const WARNING: &str = "x-portolan-warning";
 
-/// Saves, restores, imports and inspects snapshots of the cluster's data.
+/// Saves and restores snapshots of the cluster's data.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Snapshot {
     Save(Save),
@@ -37,7 +37,9 @@ pub(super) enum Snapshot {
     Inspect(Inspect),
 }
 
-/// Saves all data of the cluster to a file that only its owner may read, and verifies the file.
+/// Saves the cluster's data to a file.
+///
+/// Only its owner may read the file. The command verifies it.
 ///
 /// In a secure cluster, only the admin socket of a server saves the networks and the identities of hosts.
 /// The data of etcd's and ZooKeeper's APIs needs that socket in every cluster.
@@ -49,7 +51,7 @@ pub(super) struct Save {
     args: Vec<String>,
 }
 
-/// Replaces all data of the cluster with that of a snapshot.
+/// Replaces the cluster's data with a snapshot.
 #[derive(Debug, clap::Args)]
 pub(super) struct Restore {
     #[command(flatten)]
@@ -58,8 +60,9 @@ pub(super) struct Restore {
     args: Vec<String>,
 }
 
-/// Imports a snapshot that Consul saved: keys, sessions, prepared queries, nodes,
-/// services, checks, tokens, policies and roles.
+/// Imports a Consul snapshot.
+///
+/// It imports keys, sessions, prepared queries, nodes, services, checks, tokens, policies and roles.
 ///
 /// The snapshot replaces all data of the cluster. Other data in the file is not imported, but
 /// listed on stderr, for example `not imported: 3 intentions, 1 config entry`; the exit code is
@@ -73,7 +76,9 @@ pub(super) struct Import {
     args: Vec<String>,
 }
 
-/// Verifies a snapshot file, and shows its size, index and term.
+/// Verifies a snapshot file.
+///
+/// It shows the size, the index and the term.
 #[derive(Debug, clap::Args)]
 pub(super) struct Inspect {
     #[arg(value_name = "FILE")]

@@ -22,7 +22,7 @@ enum Command {
     /// Through the admin socket of a server these commands need no token, and work before access control is on.
     #[command(subcommand)]
     Acl(Box<acl::Acl>),
-    /// Lists the datacenters, nodes and services of the cluster.
+    /// Lists datacenters, nodes and services.
     ///
     /// A node is a host. The service "consul" stands for the servers of the cluster.
     #[command(subcommand)]
@@ -46,18 +46,18 @@ enum Command {
     Monitor(monitor::Monitor),
     Reload(membership::Reload),
     Rtt(rtt::Rtt),
-    /// Registers services with the local agent, and deregisters them.
+    /// Registers and deregisters services.
     ///
     /// "catalog instances" lists all services with their hosts, ports and health.
     #[command(subcommand)]
     Services(services::Services),
-    /// Creates, shows, renews and destroys the sessions that hold locks.
+    /// Manages the sessions that hold locks.
     #[command(subcommand)]
     Session(session::Session),
-    /// Saves, restores, imports and inspects snapshots of the cluster's data.
+    /// Saves and restores snapshots of the cluster's data.
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
-    /// Creates the authority and the certificates for TLS.
+    /// Creates a CA and TLS certificates.
     #[command(subcommand)]
     Tls(Box<tls::Tls>),
     Watch(watch::Watch),

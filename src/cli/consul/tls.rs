@@ -42,7 +42,9 @@ pub(super) enum Cert {
     Create(CreateCert),
 }
 
-/// Writes a new authority to DOMAIN-agent-ca.pem, and its key to DOMAIN-agent-ca-key.pem.
+/// Creates a certificate authority (CA).
+///
+/// It writes the certificate to DOMAIN-agent-ca.pem, and the key to DOMAIN-agent-ca-key.pem.
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateCa {
     /// Number of days for which the authority is valid.
@@ -57,19 +59,23 @@ pub(super) struct CreateCa {
     /// Limit the authority to names in the domain, and localhost.
     #[arg(long = "name-constraint")]
     name_constraint: bool,
-    /// A further domain for -name-constraint. May be repeated.
+    /// A further domain for --name-constraint. May be repeated.
     #[arg(long = "additional-name-constraint", value_name = "value")]
     additional_name_constraint: Vec<String>,
 }
 
-/// Prints the authority of a secure cluster, which verifies the HTTPS of hosts without `cert_file`.
+/// Prints the CA of a secure cluster.
+///
+/// This CA verifies the HTTPS of hosts without `cert_file`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ShowCa {
     #[command(flatten)]
     target: Target,
 }
 
-/// Writes a new certificate to DC-KIND-DOMAIN-NUMBER.pem, and its key beside it.
+/// Creates a certificate.
+///
+/// It writes the certificate to DC-KIND-DOMAIN-NUMBER.pem, and the key beside it.
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateCert {
     /// Create the certificate of a server.
@@ -96,7 +102,7 @@ pub(super) struct CreateCert {
     /// Domain of the cluster.
     #[arg(long, value_name = "string", default_value = "consul")]
     domain: String,
-    /// With -server, add the name NODE.server.DC.DOMAIN.
+    /// With --server, add the name NODE.server.DC.DOMAIN.
     #[arg(long, value_name = "string")]
     node: Option<String>,
     /// A further name; localhost is always included. May be repeated.

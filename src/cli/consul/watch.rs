@@ -26,7 +26,9 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Maximum pause after a failure.
 const RETRY_MAX: Duration = Duration::from_mins(3);
 
-/// Prints the watched data once or, if CHILD is given, runs this command on each change.
+/// Runs a command whenever data changes.
+///
+/// Without CHILD, it prints the data once. All words from CHILD on belong to that command.
 ///
 /// The command receives the data as JSON on standard input.
 #[derive(Debug, clap::Args)]
@@ -63,7 +65,7 @@ pub(super) struct Watch {
     /// What to watch: key, keyprefix, services, nodes, service, checks or event.
     #[arg(long = "type", value_name = "type", default_value = "")]
     kind: String,
-    #[arg(value_name = "CHILD")]
+    #[arg(value_name = "CHILD", trailing_var_arg = true)]
     args: Vec<String>,
 }
 

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::input::read_input;
+use cli_base::listing::Listing;
 use cli_base::target::Servers;
 use fleet_types::alerts::{AlertChange, AlertsView, WebhookView};
 use jiff::Timestamp;
@@ -20,7 +21,9 @@ pub(super) enum Alert {
     Test(Test),
 }
 
-/// Adds a webhook. It gets the alerts that are open, and all that follow.
+/// Adds a webhook.
+///
+/// It gets the alerts that are open, and all that follow.
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
     #[command(flatten)]
@@ -36,19 +39,22 @@ pub(super) struct Add {
     args: Vec<String>,
 }
 
-/// Lists the webhooks, without their URLs, and the open alerts.
+/// Lists the webhooks and the open alerts.
+///
+/// The URLs of the webhooks are not shown.
 #[derive(Debug, clap::Args)]
 pub(super) struct Ls {
     #[command(flatten)]
     target: Servers,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Removes a webhook, with the messages that it has not got yet.
+/// Removes a webhook.
+///
+/// Its undelivered messages are dropped.
 #[derive(Debug, clap::Args)]
 pub(super) struct Rm {
     #[command(flatten)]
@@ -58,7 +64,9 @@ pub(super) struct Rm {
     args: Vec<String>,
 }
 
-/// Sends a test from the server, and ends with 1 if a webhook doesn't take it.
+/// Sends a test alert.
+///
+/// The server sends it. The exit code is 1 if a webhook doesn't accept it.
 #[derive(Debug, clap::Args)]
 pub(super) struct Test {
     #[command(flatten)]
@@ -119,7 +127,7 @@ impl Add {
 impl Ls {
     async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
         let view: AlertsView = self.target.open()?.get_json(PATH, &[]).await?;
-        if self.json {
+        if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&view)?).map(|()| DONE);
         } else if view.webhooks.is_empty() {
             let text =

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use cli_base::api::Api;
 use cli_base::columns::{pairs, printable, row, shown, table};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::target::Servers;
 use fleet_types::IngressProblem;
 use fleet_types::ingress::{IngressChange, IngressView, Settings, parse_range};
@@ -14,10 +15,10 @@ use super::ingress_logs::Logs;
 
 pub(super) const PATH: &str = "internal/compose/ingress";
 
-/// Shows the host names that the cluster serves, and sets how it gets certificates.
+/// Manages HTTPS routes and certificates.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Ingress {
-    /// Lets the cluster change zones of DNS, for certificates and for the address records of routes.
+    /// Manages DNS zones for certificates and address records.
     #[command(subcommand)]
     Dns(Box<Dns>),
     Logs(Logs),
@@ -27,19 +28,23 @@ pub(super) enum Ingress {
     Set(Set),
 }
 
-/// Lists the routes with their entry hosts and certificates, and what is wrong with them.
+/// Lists the routes and their certificates.
+///
+/// It also shows their entry hosts and problems.
 #[derive(Debug, clap::Args)]
 pub(super) struct Ls {
     #[command(flatten)]
     target: Servers,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Lets a former entry host stop serving now. Otherwise it goes on until DNS has left it, which a CDN hides.
+/// Stops a former entry host from serving.
+///
+/// Without this command, the host serves until DNS no longer points to it. Behind a CDN, Portolan can't see when that
+/// happens.
 #[derive(Debug, clap::Args)]
 pub(super) struct Release {
     #[command(flatten)]
@@ -49,7 +54,9 @@ pub(super) struct Release {
     args: Vec<String>,
 }
 
-/// Orders a certificate with a new key now, unless that would come near the authority's limits.
+/// Renews a certificate now.
+///
+/// The certificate gets a new key. The command refuses if the order would come near the rate limits of the CA.
 #[derive(Debug, clap::Args)]
 pub(super) struct Renew {
     #[command(flatten)]
@@ -59,7 +66,12 @@ pub(super) struct Renew {
     args: Vec<String>,
 }
 
-/// Changes the settings of the whole cluster, and prints them. An empty value means the default.
+/// Changes and prints the ingress settings.
+///
+/// The settings apply to the whole cluster. An empty value means the default.
+///
+/// Compression uses zstd or gzip for HTML, CSS, JavaScript, JSON and other text. Compression, the access log and the probes
+/// are on by default. The image must have "caddy" 2.6 or later in its path.
 #[derive(Debug, clap::Args)]
 pub(super) struct Set {
     #[command(flatten)]
@@ -137,7 +149,7 @@ impl Ingress {
 impl Ls {
     async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
         let view: IngressView = self.target.open()?.get_json(PATH, &[]).await?;
-        if self.json {
+        if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&view)?).map(|()| DONE);
         }
         let mut rows = vec![row(["URL", "PROJECT", "SERVICE", "ENTRY HOSTS", "CERTIFICATE"])];

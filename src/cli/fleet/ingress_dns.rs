@@ -10,6 +10,7 @@ use base::encoding::decode_text;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::input::read_input;
+use cli_base::listing::{Listing, print_json};
 use cli_base::target::Servers;
 use fleet_types::ingress::{
     IngressChange, IngressView, NameView, Provider, TTL_DEFAULT, Zone, ZoneChange, ZoneKey,
@@ -28,18 +29,31 @@ const RECORDS_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Dns {
     Add(Add),
-    /// Lets the token of a project have routes for these names of a zone. *.NAME stands for all names below NAME.
+    /// Allows host names for a project's token.
+    ///
+    /// The token may then add routes for these names of a zone. *.NAME stands for all names below NAME.
     Allow(Grant),
-    /// Takes such names back. The routes that the project has stay.
+    /// Revokes host names from a project's token.
+    ///
+    /// The project's existing routes stay.
     Deny(Grant),
     Ls(Ls),
     Rm(Rm),
 }
 
-/// Lets the cluster change a zone. The key comes from standard input, and only the servers get it.
+/// Lets the cluster update a DNS zone.
+///
+/// The key comes from standard input, and only the servers get it.
 ///
 /// The names in the zone then get their certificates through DNS, which also works for wildcards and without an open
 /// port. A server first tries the key with a TXT record. Repeat the command to change the key or the flags.
+///
+/// The command first tests the key with records that it removes again. With --addresses, it exits with code 1 if a name
+/// already has address records that Portolan doesn't manage.
+///
+/// For rfc2136, create a key with "keymgr -t portolan" (Knot) or "tsig-keygen portolan" (BIND), and add it to the name
+/// server's configuration first. The input can be that key file, ALGORITHM:NAME:SECRET, or only the secret together with
+/// --key-name. The algorithms are hmac-sha256, hmac-sha384 and hmac-sha512.
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
     #[command(flatten)]
@@ -82,16 +96,22 @@ pub(super) struct Grant {
     args: Vec<String>,
 }
 
-/// Lists the zones without their keys, and the DNS records that each host name needs.
+/// Lists the zones and the required records.
+///
+/// The keys of the zones are not shown.
 #[derive(Debug, clap::Args)]
 pub(super) struct Ls {
     #[command(flatten)]
     target: Servers,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Forgets a zone and its key. Its records stay as they are.
+/// Removes a zone and its key.
+///
+/// Its records stay as they are.
 #[derive(Debug, clap::Args)]
 pub(super) struct Rm {
     #[command(flatten)]
@@ -116,8 +136,8 @@ impl Dns {
             Self::Add(add) => add.run(console).await,
             Self::Allow(grant) => grant.run(true, console).await,
             Self::Deny(grant) => grant.run(false, console).await,
-            Self::Ls(Ls { target, .. }) => {
-                list(&target.open()?.get_json(PATH, &[]).await?, console)
+            Self::Ls(Ls { target, listing, .. }) => {
+                list(&target.open()?.get_json(PATH, &[]).await?, *listing, console)
             }
             Self::Rm(Rm { target, args }) => {
                 let name = dns_name(&args.concat());
@@ -149,7 +169,7 @@ impl Add {
             "Added the zone {name}. Its names get their certificates through DNS."
         ))?;
         if !self.addresses {
-            console.print("With -addresses, Portolan would also keep their address records.")?;
+            console.print("With --addresses, Portolan would also keep their address records.")?;
         }
         let names = self.await_records(&name).await?;
         for (own, needs) in &names {
@@ -178,7 +198,7 @@ impl Add {
     /// The provider. A flag of another one is refused.
     fn kind(&self) -> Result<&str> {
         let Some(kind) = self.provider.as_deref() else {
-            bail!("Name the provider: -provider cloudflare, rfc2136 or exec");
+            bail!("Name the provider: --provider cloudflare, rfc2136 or exec");
         };
         for (flag, value, owner) in [
             ("server", &self.server, "rfc2136"),
@@ -188,7 +208,7 @@ impl Add {
             ("endpoint", &self.endpoint, "cloudflare"),
         ] {
             if value.is_some() && kind != owner {
-                bail!("-{flag} is for -provider {owner}");
+                bail!("--{flag} is for --provider {owner}");
             }
         }
         Ok(kind)
@@ -201,14 +221,17 @@ impl Add {
                 (Provider::Cloudflare { endpoint, id: String::new() }, input.to_owned())
             }
             "exec" => {
-                let program = self.program.clone().context("-provider exec needs -program")?;
+                let program = self.program.clone().context("--provider exec needs --program")?;
                 (Provider::Exec { program }, input.to_owned())
             }
             _ => {
                 let TsigKey { name, algorithm, secret } = TsigKey::parse(input);
-                let server = self.server.as_deref().context("-provider rfc2136 needs -server")?;
-                let key_name =
-                    self.key_name.clone().or(name).context("-provider rfc2136 needs -key-name")?;
+                let server = self.server.as_deref().context("--provider rfc2136 needs --server")?;
+                let key_name = self
+                    .key_name
+                    .clone()
+                    .or(name)
+                    .context("--provider rfc2136 needs --key-name")?;
                 let algorithm =
                     self.algorithm.clone().or(algorithm).unwrap_or_else(|| "hmac-sha256".into());
                 let algorithm = dns_name(&algorithm);
@@ -247,7 +270,13 @@ impl Grant {
     }
 }
 
-fn list(view: &IngressView, console: &mut Console<'_>) -> Result<u8> {
+fn list(view: &IngressView, listing: Listing, console: &mut Console<'_>) -> Result<u8> {
+    if listing.is_json() {
+        // These parts have the same form as in `ingress ls`.
+        let parts = serde_json::json!({"zones": view.zones, "names": view.names, "problems": view.problems});
+        return print_json(&parts, console).map(|()| DONE);
+    }
+
     if view.zones.is_empty() {
         console.print("There is no zone. \"portolan ingress dns add\" adds one.")?;
     } else {
@@ -328,7 +357,7 @@ mod tests {
     fn a_flag_of_another_provider_is_refused() {
         let (code, text) =
             COMMANDS.run_alone(&["ingress", "dns", "add", "-provider=exec", "-server=a", "a.b"]);
-        assert_eq!((code, text.trim()), (1, "-server is for -provider rfc2136"));
+        assert_eq!((code, text.trim()), (1, "--server is for --provider rfc2136"));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use anyhow::Result;
 use bollard::query_parameters::LogsOptions;
 use cli_base::columns::printable;
 use cli_base::console::{Console, DONE, FAILED};
+use cli_base::listing::Listing;
 use cli_base::moment::parse_moment;
 use cli_base::target::Servers;
 use deploy::Fleet;
@@ -29,7 +30,9 @@ const URL_CHARS_MAX: usize = 2000;
 /// How many of Caddy's own messages may stand among the last requests. The Engine counts both.
 const MESSAGES_MAX: u32 = 1000;
 
-/// Shows the requests that the entry hosts have answered.
+/// Shows the access log.
+///
+/// It has the requests that the entry hosts have answered.
 #[derive(Debug, clap::Args)]
 pub(super) struct Logs {
     #[command(flatten)]
@@ -43,9 +46,8 @@ pub(super) struct Logs {
     /// Show requests from this time on, such as 2026-01-02T13:23:37Z or 42m.
     #[arg(long, value_name = "time", value_parser = parse_moment)]
     since: Option<Timestamp>,
-    /// Print each request as a line of JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     /// Show only the requests for these host names.
     #[arg(value_name = "NAME")]
     args: Vec<String>,
@@ -90,7 +92,7 @@ impl Logs {
         let view: IngressView = api.get_json(PATH, &[]).await?;
         if !view.settings.access_log {
             return console.fail(
-                "The access log is off; \"portolan ingress set -access-log on\" turns it on",
+                "The access log is off; \"portolan ingress set --access-log on\" turns it on",
             );
         } else if view.entry_hosts.is_empty() {
             return console.fail("There is no entry host, because no service has x-ingress");
@@ -196,7 +198,7 @@ impl Logs {
 
     fn print(&self, visit: &Visit, console: &mut Console<'_>) -> Result<()> {
         let Visit { time, entry_host, visitor, method, url, status, bytes, seconds } = visit;
-        console.print(if self.json {
+        console.print(if self.listing.is_json() {
             serde_json::to_string(visit)?
         } else {
             format!(

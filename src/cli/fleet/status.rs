@@ -4,15 +4,18 @@ use anyhow::Result;
 use cli_base::columns::printable;
 use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
+use cli_base::listing::Listing;
 use cli_base::target::Target;
 use status::{Problem, Report, Urgency};
 
-/// Maximum number of problems that the screen shows. `-json` has them all.
+/// Maximum number of problems that the screen shows. `--json` has them all.
 const SHOWN_MAX: usize = 15;
 /// Maximum length of a problem on the screen, in characters.
 const PROBLEM_CHARS_MAX: usize = 600;
 
-/// Shows whether the cluster is well, and what is wrong, the most urgent first.
+/// Shows the cluster's health and problems.
+///
+/// The most urgent problem comes first.
 ///
 /// The exit code is made for monitoring: 0 if all is well, 1 for warnings, 2 if something fails, 3
 /// if the agent can't be asked. "network check" tests the networks between containers.
@@ -20,18 +23,17 @@ const PROBLEM_CHARS_MAX: usize = 600;
 pub(super) struct Status {
     #[command(flatten)]
     target: Target,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     /// List what the loss of each host would interrupt or lose, and what prevents that. The exit code is 0.
     #[arg(long = "what-if")]
     what_if: bool,
-    /// With -what-if: only this host.
+    /// With --what-if: only this host.
     #[arg(value_name = "HOST")]
     args: Vec<String>,
 }
 
-/// Shows the name and the address of the server that leads the cluster.
+/// Shows the leader's name and address.
 #[derive(Debug, clap::Args)]
 pub(super) struct Leader {
     #[command(flatten)]
@@ -51,7 +53,7 @@ impl Status {
         let api = self.target.open_in_own_datacenter().await?;
         if self.what_if {
             let host = self.args.first().map(String::as_str);
-            return super::what_if::run(&api, host, self.json, console).await;
+            return super::what_if::run(&api, host, self.listing.is_json(), console).await;
         }
 
         let report = match Report::read(&api).await {
@@ -67,7 +69,7 @@ impl Status {
             }
         };
         let problems = report.problems();
-        if self.json {
+        if self.listing.is_json() {
             console.print(report.json(&problems))?;
         } else {
             console.print(report.summary())?;
@@ -86,7 +88,7 @@ impl Status {
                 console.print(
                     "DNS leaves out critical services, and those of lost hosts. \
                      \"portolan catalog instances\" lists them.\n\
-                     Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\" on a host.",
+                     Containers set their checks with SERVICE_CHECK_…, see \"portolan docker --help\" on a host.",
                 )?;
             }
             if report.leader().is_some() && super::network::exists_any(&api).await {
@@ -127,7 +129,7 @@ fn print_problems(problems: &[Problem], console: &mut Console<'_>) -> Result<()>
     }
     let more = problems.len().saturating_sub(SHOWN_MAX);
     if more > 0 {
-        console.print(format_args!("and {more} more; -json shows all"))?;
+        console.print(format_args!("and {more} more; --json shows all"))?;
     }
     Ok(())
 }
@@ -213,7 +215,7 @@ mod tests {
             CRITICAL  service web on h1 is critical, check \"HTTP\": refused[2J\n\
             WARNING   host h1 is warning, check \"disk\": 90 % full\n\
             DNS leaves out critical services, and those of lost hosts. \"portolan catalog instances\" lists them.\n\
-            Containers set their checks with SERVICE_CHECK_…, see \"portolan docker -help\" on a host.\n";
+            Containers set their checks with SERVICE_CHECK_…, see \"portolan docker --help\" on a host.\n";
         assert_eq!((code, out.as_str()), (2, want));
     }
 

@@ -15,36 +15,44 @@ pub(crate) static COMMANDS: cli_base::commands::Commands = cli_base::commands::C
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Sends alerts to webhooks, such as when a host is down or a service lacks copies.
+    /// Sends alerts to webhooks.
+    ///
+    /// For example, an alert fires when a host is down or a service has too few replicas.
     ///
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]
     Alert(alert::Alert),
-    /// Makes, lists, checks and restores the backups of services with x-backup, and of the cluster.
+    /// Creates, checks and restores backups.
+    ///
+    /// Backups cover the services with x-backup, and the state of the cluster.
     ///
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]
     Backup(Box<backup::Backup>),
-    /// Links this cluster to other datacenters, whose services and keys it then finds.
+    /// Links this cluster to other datacenters.
+    ///
+    /// Each datacenter can then find the services and keys of the others.
     ///
     /// All commands but "ls" need the admin socket of a server: run them there with sudo, or with a context.
     ///
-    /// Each datacenter needs a name of its own, which "cluster create -datacenter=NAME" sets. To rename one
+    /// Each datacenter needs a name of its own, which "cluster create --datacenter=NAME" sets. To rename one
     /// before its first link, stop all its agents, change "datacenter" in the configuration of each
     /// (/etc/portolan/cluster.hcl), and start them again. Its data stays. Update the DNS names, policies
     /// and certificates of your own that contain the old name.
     #[command(subcommand)]
     Datacenter(Box<datacenter::Datacenter>),
-    /// Shows the host names that the cluster serves, and sets how it gets certificates.
+    /// Manages HTTPS routes and certificates.
     ///
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]
     Ingress(ingress::Ingress),
     Leader(status::Leader),
-    /// Creates, shows and removes the networks that containers on all hosts share.
+    /// Manages overlay networks.
+    ///
+    /// Containers on all hosts share these networks.
     #[command(subcommand)]
     Network(network::Network),
-    /// Lists, approves, promotes, demotes and removes the hosts of the cluster.
+    /// Manages the hosts of the cluster.
     ///
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]
@@ -52,7 +60,7 @@ enum Command {
     Secure(hosts::Secure),
     Status(status::Status),
     Ui(web::Web),
-    /// Lists, backs up, restores and moves the named volumes of all hosts.
+    /// Manages the named volumes of all hosts.
     ///
     /// These commands need the admin socket of a server: run them there with sudo, or with a context.
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! `ui`: serves the web interface on loopback, with the rights of this command.
+//! `ui`: serves the web UI on loopback, with the rights of this command.
 
 use std::convert::Infallible;
 use std::fs::OpenOptions;
@@ -37,7 +37,9 @@ const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may wait for its next request, and a form for its end.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Opens the web interface in a browser, with the rights of this command.
+/// Opens the web UI in a browser.
+///
+/// The web UI has the same rights as this command.
 ///
 /// It is served on 127.0.0.1 until Ctrl-C, and the printed link works once. With a context, it shows
 /// the cluster of that context.
@@ -75,7 +77,7 @@ impl Web {
         let (address, (ui, path)) = (listener.local_addr()?, Ui::with_link());
         let (link, port) = (format!("http://{address}{path}"), address.port());
         console.print(format_args!(
-            "{link}\n\nIf no page opens, use this link. It works once. Ctrl-C ends the web interface."
+            "{link}\n\nIf no page opens, use this link. It works once. Ctrl-C ends the web UI."
         ))?;
         let opened = (!self.no_open).then(|| open_browser(&link)).flatten();
         if opened.is_none() {

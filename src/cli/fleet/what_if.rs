@@ -1,4 +1,4 @@
-//! `status -what-if`: what the loss of each host would interrupt or lose.
+//! `status --what-if`: what the loss of each host would interrupt or lose.
 
 use anyhow::{Context as _, Result};
 use cli_base::api::Api;
@@ -6,7 +6,7 @@ use cli_base::columns::shown;
 use cli_base::console::{Console, DONE};
 use fleet_types::what_if::{Effect, Forecast};
 
-/// Maximum number of effects that the screen shows for one host. `-json` has them all.
+/// Maximum number of effects that the screen shows for one host. `--json` has them all.
 const SHOWN_MAX: usize = 30;
 
 pub(crate) async fn run(
@@ -30,7 +30,7 @@ pub(crate) async fn run(
     if let Some(first) = forecast.skipped.first() {
         let count = forecast.skipped.len();
         console.print(shown(&format!(
-            "{count} more hosts are not examined. Name one: portolan status -what-if {first}"
+            "{count} more hosts are not examined. Name one: portolan status --what-if {first}"
         )))?;
     }
     if let Some(first) = forecast.unready.first() {
@@ -60,7 +60,8 @@ fn print_effects(host: &str, effects: &[Effect], console: &mut Console<'_>) -> R
         }
     }
     if effects.len() > SHOWN_MAX {
-        console.print(format_args!("  and {} more; -json shows all", effects.len() - SHOWN_MAX))?;
+        console
+            .print(format_args!("  and {} more; --json shows all", effects.len() - SHOWN_MAX))?;
     }
     Ok(())
 }

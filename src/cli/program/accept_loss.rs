@@ -6,7 +6,9 @@ use anyhow::Result;
 use cli_base::console::{Console, DONE};
 use node::healing::{Accepted, accept_loss};
 
-/// Lets a server go on without the writes that its disk may have lost.
+/// Lets a server continue after losing writes.
+///
+/// The server goes on without the writes that its disk may have lost.
 ///
 /// Run this only if `status` or the server's log names it; they also say what may be lost. A running server then votes
 /// again, and a stopped one starts with what is whole. It counts once. This also works for the folders of `etcd` and

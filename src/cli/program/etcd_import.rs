@@ -20,7 +20,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two pings, which notice a lost server.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Imports the file of "etcdctl snapshot save": keys with their history, leases, users and roles.
+/// Imports an etcd snapshot.
+///
+/// The file comes from "etcdctl snapshot save". The command imports keys with their history, leases, users and roles.
 ///
 /// The cluster gets all of it or nothing. With authentication on, only a user with the role root may
 /// import. The flags for the connection are those of etcdctl, and so are their variables, such as ETCDCTL_ENDPOINTS.

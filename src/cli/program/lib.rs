@@ -11,6 +11,8 @@ mod etcd;
 mod etcd_import;
 mod recover;
 mod reference;
+#[cfg(test)]
+mod rules;
 mod run;
 mod table;
 mod validate;

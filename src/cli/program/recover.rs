@@ -9,10 +9,12 @@ use cli_base::columns::{row, table};
 use cli_base::console::{Console, DONE};
 use node::{RaftServer, RecoverMode, RecoverOptions, RecoveryReport, recover};
 
-/// Recovers a cluster that has permanently lost most of its servers.
+/// Recovers a cluster without a quorum.
 ///
-/// Stop the surviving servers first. Without -yes, this command only shows what the log of this
-/// server holds and which writes may be lost. Compare the survivors, and run it with -yes on the
+/// Use it when the cluster has permanently lost most of its servers.
+///
+/// Stop the surviving servers first. Without --yes, this command only shows what the log of this
+/// server holds and which writes may be lost. Compare the survivors, and run it with --yes on the
 /// one whose last entry is the newest: the survivors become the only members of the cluster, and
 /// the data of this server becomes the data of the cluster. Then start this server, and after it
 /// the other survivors.
@@ -25,7 +27,7 @@ pub(super) struct Recover {
     /// too; may be repeated. Without this flag, only this server survives.
     #[arg(long = "survivor", value_name = "id[=host:port]")]
     survivors: Vec<String>,
-    /// Only show what would be done, even if -yes is given.
+    /// Only show what would be done, even if --yes is given.
     #[arg(long = "dry-run")]
     dry_run: bool,
     /// Change the data folder.
@@ -41,7 +43,8 @@ impl Recover {
             return console.fail(format_args!("Error recovering: unexpected argument {extra:?}"));
         }
         let Some(data_dir) = self.data_dir else {
-            return console.fail("Error recovering: the data folder must be given: -data-dir=PATH");
+            return console
+                .fail("Error recovering: the data folder must be given: --data-dir=PATH");
         };
         let write = self.yes && !self.dry_run;
         let mode = if write { RecoverMode::Write } else { RecoverMode::DryRun };
@@ -52,7 +55,7 @@ impl Recover {
         };
         console.print(describe(&report))?;
         console.print(match mode {
-            RecoverMode::DryRun => "Nothing was changed. To recover, run this again with -yes.",
+            RecoverMode::DryRun => "Nothing was changed. To recover, run this again with --yes.",
             RecoverMode::Write => {
                 "Recovered. Start this server, then the other survivors. New servers join as usual."
             }
@@ -113,7 +116,7 @@ fn describe(report: &RecoveryReport) -> String {
     }
     point(format!(
         "Acknowledged writes after entry {last} that only other servers stored are lost. To lose \
-         as few as possible, run this command without -yes on every survivor, and recover the one \
+         as few as possible, run this command without --yes on every survivor, and recover the one \
          with the highest term, and among these the one with the highest entry."
     ));
     if !removed.is_empty() {

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn command_tree_is_valid() {
         COMMANDS.table().debug_assert();
-        assert!(!help_of(&COMMANDS.root("consul")).contains("--"));
+        assert!(help_of(&COMMANDS.root("consul")).contains("\nCommands:\n  acl "));
     }
 
     #[test]
@@ -103,8 +103,9 @@ mod tests {
             ("kv ls", "kv get -keys"),
             ("kv get ls", "kv get ls"),
             ("members", "members"),
-            ("help kv set a", "kv put -help"),
-            ("help", "-help"),
+            ("help kv set a", "kv put --help"),
+            ("help", "--help"),
+            ("help --all", "-help"),
         ] {
             let words: Vec<_> = typed.split(' ').map(str::to_owned).collect();
             assert_eq!(unknown_command::meant(&words, COMMANDS).join(" "), meant);
@@ -147,6 +148,10 @@ mod tests {
             ("portolan", "ps -help", "Usage: portolan docker ls"),
             ("portolan", "config -help", "Usage: portolan config"),
             ("portolan", "version", "speaks Consul"),
+            ("portolan", "list --help", "Usage: portolan compose ls"),
+            ("portolan", "deploy", "Did you mean \"portolan up\"?"),
+            ("portolan", "lgos", "Did you mean \"portolan logs\"?"),
+            ("portolan", "rollbak", "Did you mean \"portolan rollback\"?"),
             ("consul", "up", "consul has no command \"up\""),
         ] {
             let (_, out, err) = run_as(path, line);
@@ -160,6 +165,12 @@ mod tests {
             let (code, out, _) = run_line(&format!("completions {shell}"));
             assert!(code == 0 && out.contains("force-leave"), "{shell}");
         }
+        let (_, fish, _) = run_line("completions fish");
+        for short in ["up", "ps", "logs", "down", "secret"] {
+            let offered = format!("__fish_portolan_needs_command\" -f -a \"{short}\"");
+            assert!(fish.contains(&offered), "{short}");
+        }
+        assert!(fish.contains("using_subcommand up\" -l dry-run"));
         assert_eq!(run_line("completions x").0, 1);
         assert_eq!(run_line("-autocomplete-install").0, 1);
     }

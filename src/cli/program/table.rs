@@ -22,7 +22,7 @@ pub(crate) static COMMANDS: Commands = Commands(&[
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Agent(Agent),
-    /// Makes this host the first of a new cluster, or a member of an existing one.
+    /// Creates, joins, upgrades and reboots a cluster.
     #[command(subcommand)]
     Cluster(Box<cluster::Cluster>),
     Completions(completions::Completions),
@@ -30,7 +30,7 @@ enum Command {
     #[command(subcommand)]
     Config(validate::Configs),
     DialStdio(remote::DialStdio),
-    /// Shows how the containers of this host become services.
+    /// Shows which containers are registered as services.
     ///
     /// Each published port of a container is a service. Variables or labels of the container describe
     /// it: SERVICE_NAME=web, SERVICE_TAGS=a,b, SERVICE_CHECK_HTTP=/health, SERVICE_CHECK_TCP=1,
@@ -44,7 +44,7 @@ enum Command {
     #[command(subcommand)]
     Etcd(Box<etcd::Etcd>),
     Keygen(validate::Keygen),
-    /// Shows and changes the servers of the cluster, and recovers a lost quorum.
+    /// Manages the servers, and recovers a lost quorum.
     #[command(subcommand)]
     Operator(Operator),
     Validate(validate::Validate),
@@ -80,7 +80,9 @@ enum Operator {
     Recover(recover::Recover),
 }
 
-/// Runs an agent. `agent -help` lists all options of the configuration.
+/// Runs an agent or a server.
+///
+/// "agent --help" lists all options of the configuration.
 #[derive(Debug, clap::Args)]
 struct Agent {
     #[arg(hide = true)]

@@ -12,7 +12,9 @@ use config::{Format, reference, validate};
 /// The length of a gossip key in bytes.
 const KEY_BYTES: usize = 32;
 
-/// Checks configuration files and folders as the agent would at its start.
+/// Checks configuration files.
+///
+/// It reads files and directories as the agent would at its start.
 #[derive(Debug, clap::Args)]
 pub(super) struct Validate {
     /// Format of all files, hcl or json; by default, each file's extension decides.
@@ -25,7 +27,9 @@ pub(super) struct Validate {
     args: Vec<String>,
 }
 
-/// Generates a random key for gossip encryption, for the option `encrypt`.
+/// Generates a gossip encryption key.
+///
+/// The key is for the option "encrypt".
 #[derive(Debug, clap::Args)]
 pub(super) struct Keygen {
     #[arg(hide = true)]
@@ -35,11 +39,11 @@ pub(super) struct Keygen {
 /// Describes the options of the agent.
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Configs {
-    /// Prints a reference of all options in Markdown.
+    /// Prints all options in Markdown.
     Reference(Reference),
 }
 
-/// Prints a reference of all options in Markdown.
+/// Prints all options in Markdown.
 #[derive(Debug, clap::Args)]
 pub(super) struct Reference {
     #[arg(hide = true)]

@@ -42,6 +42,7 @@ fn another_host_keeps_the_backups_and_takes_the_services_over() {
     app.wait_for(ROWS, seconds(30));
     assert_ne!(started(), first, "stop: true");
     assert_eq!(app.shell("portolan backup ls db | grep -c app/db").stdout, "1");
+    list_as_json(&app);
 
     restore_in_place(&app, h2);
     restore_one_file(&app);
@@ -106,4 +107,27 @@ fn lose_the_host(app: &Project<'_>, h2: &Host) {
         seconds(30),
     );
     assert_eq!(starts(), before, "a service has run on the lost host");
+}
+
+/// Runs the listings that need a deployed project or a Docker Engine.
+fn list_as_json(app: &Project<'_>) {
+    for (listing, pointer, expected) in [
+        ("backup list", "/0/Last/Service", "app/db"),
+        ("backup ls db", "/0/Service", "app/db"),
+        ("compose list", "/0/Name", "app"),
+        ("compose top db", "/0/Service", "db"),
+        ("compose ps db", "/Service", "db"),
+    ] {
+        let out = app.shell(&format!("portolan {listing} --format json")).stdout;
+        let value: serde_json::Value = serde_json::from_str(&out).expect(listing);
+        assert_eq!(value.pointer(pointer), Some(&expected.into()), "{listing}: {value}");
+    }
+    for listing in
+        ["docker ls", "volume list", "compose images", "compose volumes", "compose history"]
+    {
+        // Docker's format has one object on each line.
+        let out = app.shell(&format!("portolan {listing} --format json")).stdout;
+        let values = serde_json::Deserializer::from_str(&out).into_iter::<serde_json::Value>();
+        assert!(!values.collect::<Result<Vec<_>, _>>().expect(listing).is_empty(), "{listing}");
+    }
 }

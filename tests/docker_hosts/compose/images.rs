@@ -52,7 +52,7 @@ fn images_secrets_and_files_travel() {
     assert!(h2.try_run("portolan status").contains("Compose projects are not tested here"));
     app.shell("portolan node label h3 trusted=yes; compose up -d --wait");
     let capacity = app.shell("portolan node capacity -cpus 3 -memory 6g h2");
-    assert!(capacity.contains("3.00 processors and 6144 MiB"));
+    assert!(capacity.contains("3.00 CPUs and 6144 MiB"));
     for service in ["private", "built"] {
         let line = format!(
             "docker inspect -f '{{{{.Image}}}}' $(docker ps -q --filter name=app-{service})"

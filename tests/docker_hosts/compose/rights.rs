@@ -178,7 +178,7 @@ fn an_open_port_is_named(host: &Host, outside: &Host) {
     host.wait_for_text(STATUS, &format!("WARNING   host h1: {warning}"), seconds(30));
     host.wait_for_text("portolan catalog nodes -detailed", &warning, seconds(30));
     assert!(host.agent_log().contains(&warning));
-    assert!(host.run("portolan acl token create -service-identity a").contains("secure -acl"));
+    assert!(host.run("portolan acl token create -service-identity a").contains("secure --acl"));
     let requests = ["PUT kv/a", "GET operator/keyring", "PUT agent/leave"];
     assert_eq!(requests.map(|request| look(outside, host, request)), ["200", "403", "403"]);
     host.run("portolan secure -no-local-users -yes");

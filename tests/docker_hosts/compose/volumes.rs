@@ -101,7 +101,7 @@ fn work_without_a_service(pg: &Project<'_>, h3: &Host) {
     );
     pg.fails("portolan volume move loose h1", &["other has loose, and Portolan did not start it"]);
     pg.fails("portolan volume backup -host h3 in-memory - >/dev/null", &["has the option"]);
-    pg.fails("portolan volume rm loose", &["no old copy", "-yes"]);
+    pg.fails("portolan volume rm loose", &["not old data", "--yes"]);
     h3.run("docker rm other; docker volume rm in-memory");
     pg.shell("portolan volume rm -yes loose");
 }
@@ -131,7 +131,7 @@ fn back_up_and_restore(pg: &Project<'_>, laptop: &Project<'_>) {
     let saved = rows(pg);
     pg.shell("compose exec -T db ln -s /run/postgresql /var/lib/postgresql/data/socket");
     let backup = laptop.shell("portolan volume backup -stop pg_data pg.tar; stat -c %a pg.tar");
-    assert!(backup.stdout == "600" && backup.contains("needs -trust"), "{backup:?}");
+    assert!(backup.stdout == "600" && backup.contains("needs --trust"), "{backup:?}");
     assert!(!laptop.shell("tar -tf pg.tar").contains("postmaster.pid"), "it had stopped");
     laptop.send("pg.tar", pg);
     assert_eq!(rows(pg), saved);

@@ -3,32 +3,53 @@
 use anyhow::Result;
 use base::environment::context_environment;
 use config::environment;
+use serde_json::json;
 
 use super::contexts::{Contexts, DEFAULT, NAME_RULE, check_address, is_name};
 use crate::columns::{row, table};
 use crate::console::{Console, DONE};
+use crate::listing::{Listing, print_json};
 
 /// Names the clusters that commands work on.
 #[derive(Debug, clap::Subcommand)]
 pub enum Context {
-    /// Adds a context, as in `portolan context add prod ssh://admin@server`.
+    /// Adds a context.
+    ///
+    /// For example: portolan context add prod ssh://admin@server.
     ///
     /// A context with ssh learns the other servers of its cluster, and commands use the next when one is gone.
+    ///
+    /// You can also list the servers yourself: portolan context add prod ssh://admin@h1 ssh://admin@h2. A command tries them
+    /// in this order, but servers that were recently down come last. It moves on, with a note on standard error, if a server
+    /// fails, has no leader, or doesn't respond for 2 seconds. An ssh prompt counts as no response.
+    ///
+    /// If a server stops responding during a command, the command switches servers after about 10 seconds. Reads are
+    /// repeated. A write that was already sent fails, because it may have been applied. An open stream, as of "compose exec"
+    /// or "volume backup", stays with its server, so run the command again. Commands that change the agent itself, such as
+    /// "leave", "maint" and "services register", always go to the first server.
     Add {
         #[arg(value_name = "NAME ADDRESS")]
         args: Vec<String>,
     },
-    /// Lists the contexts. A star marks the one in use.
+    /// Lists the contexts.
+    ///
+    /// A star marks the one in use.
     Ls {
+        #[command(flatten)]
+        listing: Listing,
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Removes a context. If it is in use, "default" takes its place.
+    /// Removes a context.
+    ///
+    /// If it is in use, "default" takes its place.
     Rm {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
     },
-    /// Makes all further commands use a context. "default" is the agent of this machine.
+    /// Switches to a context.
+    ///
+    /// "default" is the agent of this machine.
     Use {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
@@ -40,7 +61,7 @@ impl Context {
         let mut contexts = Contexts::load()?;
         let (args, expected) = match &self {
             Self::Add { args } => (args, 2),
-            Self::Ls { args } => (args, 0),
+            Self::Ls { args, .. } => (args, 0),
             Self::Rm { args } | Self::Use { args } => (args, 1),
         };
         let done = match (&self, args.as_slice()) {
@@ -71,7 +92,7 @@ impl Context {
                 warn_of_variables(console, context_environment().context.is_some())?;
                 format!("Commands use {name}.")
             }
-            (Self::Ls { .. }, []) => return list(&contexts, console),
+            (Self::Ls { listing, .. }, []) => return list(&contexts, *listing, console),
             _ => return console.wrong_number_of_arguments(expected, args.len()),
         };
         contexts.save()?;
@@ -79,19 +100,26 @@ impl Context {
     }
 }
 
-fn list(contexts: &Contexts, console: &mut Console<'_>) -> Result<u8> {
+fn list(contexts: &Contexts, listing: Listing, console: &mut Console<'_>) -> Result<u8> {
     let chosen = contexts.chosen();
     let mut rows = vec![row(["Name", "Address"])];
+    let mut objects = Vec::new();
     for name in [DEFAULT].into_iter().chain(contexts.addresses.keys().map(String::as_str)) {
         let learned = contexts.learned(name);
         let mut servers = learned.addresses(&contexts.servers(name)?);
         servers.retain(|address| !learned.has_departed(address));
+        objects.push(json!({"Name": name, "Addresses": servers, "Current": name == chosen}));
+
         let servers = servers.join(" ");
         let address = if name == DEFAULT { "the agent of this machine" } else { servers.as_str() };
         let mark = if name == chosen { " *" } else { "" };
         rows.push(row([&format!("{name}{mark}"), address]));
     }
-    console.print(table(&rows))?;
+    if listing.is_json() {
+        print_json(&objects, console)?;
+    } else {
+        console.print(table(&rows))?;
+    }
     warn_of_variables(console, false).map(|()| DONE)
 }
 

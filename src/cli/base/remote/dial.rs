@@ -13,7 +13,9 @@ use base::environment::context_environment;
 
 use crate::console::{Console, DONE};
 
-/// Connects standard input and output to the admin socket. The command line runs this over ssh.
+/// Connects standard input and output to the admin socket.
+///
+/// The command line runs this over ssh.
 #[derive(Debug, clap::Args)]
 pub struct DialStdio {
     #[arg(hide = true)]

@@ -32,9 +32,9 @@ pub fn name_new_context(
     };
     let is_taken = |name: &str| contexts.address(name).is_ok();
     match wanted {
-        Some(name) if !is_name(name) => bail!("Invalid -context. {NAME_RULE}"),
+        Some(name) if !is_name(name) => bail!("Invalid --context. {NAME_RULE}"),
         Some(name) if is_taken(name) && !fits(name) => {
-            bail!("The context {name} exists already. Choose another name with -context")
+            bail!("The context {name} exists already. Choose another name with --context")
         }
         Some(name) => return Ok(name.to_owned()),
         None => {}

@@ -23,11 +23,22 @@ const CONNECTIONS_MAX: usize = 200;
 /// The pause after a connection could not be accepted, as when no file can be opened.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Forwards a local port to a service, as in "portolan proxy db 5432".
+/// Forwards a local port to a service.
 ///
-/// It listens on 127.0.0.1 until Ctrl-C. Each connection goes to a ready copy, or with x-primary to the
+/// For example: portolan proxy db 5432.
+///
+/// It listens on 127.0.0.1 until Ctrl-C. Each connection goes to a ready replica, or with x-primary to the
 /// primary. The port need not be published. "15432:5432" chooses another local port, "0:5432" a free
 /// one, and "0.0.0.0:15432:5432" another address.
+///
+/// The agent connects from inside the container's network, first to the container's addresses and then to its loopback, so
+/// the image needs no tools. It chooses the ready replica with the lowest number that accepts the connection. While none is
+/// ready, a new connection waits for 30 seconds. A connection that fails is reset, and the command prints the reason. An
+/// IPv6 address is written as in `[::1]:15432:5432`.
+///
+/// Half-closed connections work, and a reset reaches the other side after two seconds. Beyond 200 connections, further ones
+/// wait. A host accepts 500 streams in total, including those of "logs" and "exec". A replica that stops doesn't wait for
+/// requests to a port that is only on its loopback.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Proxy {
     #[command(flatten)]
@@ -35,7 +46,7 @@ pub(crate) struct Proxy {
     /// The project; by default that of the Compose file here, or else the only one with this service.
     #[arg(long = "p", value_name = "name")]
     project: Option<String>,
-    /// Use only the copy with this number, even if it is unhealthy or not the primary.
+    /// Use only the replica with this number, even if it is unhealthy or not the primary.
     #[arg(long, value_name = "number")]
     index: Option<u32>,
     /// The service, and its TCP port.

@@ -109,9 +109,9 @@ impl Upstream {
         let Self { project, service, .. } = self;
         let has_roles = view.project.services.get(service).is_some_and(|own| own.primary.is_some());
         let missing = match self.index {
-            Some(number) => format!("running copy {number}"),
+            Some(number) => format!("running replica {number}"),
             None if has_roles => "primary".to_owned(),
-            None => "ready copy".to_owned(),
+            None => "ready replica".to_owned(),
         };
         Err(first_error.unwrap_or_else(|| {
             anyhow!("{service} has no {missing}; \"portolan compose -p {project} ps -a\" shows why")

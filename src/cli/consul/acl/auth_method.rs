@@ -22,7 +22,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Deletes an auth method with its binding rules and its tokens.
+    /// Deletes an auth method.
+    ///
+    /// Its binding rules and its tokens are deleted too.
     Delete(Named),
     /// Lists the auth methods.
     List {
@@ -38,7 +40,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// Changes an auth method. Its tokens stay as they are.
+    /// Changes an auth method.
+    ///
+    /// Its tokens stay as they are.
     Update {
         #[command(flatten)]
         named: Named,
@@ -160,7 +164,7 @@ impl Settings {
         let style = self.output.style()?;
         let config = match &self.config {
             Some(source) => {
-                serde_json::from_str(&read_text(source)?).context("-config is no JSON")?
+                serde_json::from_str(&read_text(source)?).context("--config is no JSON")?
             }
             None => old.config,
         };

@@ -25,7 +25,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Deletes a binding rule. The tokens of earlier logins keep their rights.
+    /// Deletes a binding rule.
+    ///
+    /// The tokens of earlier logins keep their rights.
     Delete(Selected),
     /// Lists the binding rules.
     List {
@@ -44,7 +46,9 @@ pub(crate) enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// Changes a binding rule for later logins.
+    /// Changes a binding rule.
+    ///
+    /// The change applies to later logins.
     Update {
         #[command(flatten)]
         selected: Selected,
@@ -174,7 +178,7 @@ impl Settings {
         let bind_type = self.bind_type.unwrap_or(old.bind_type);
         let bind_vars = match self.bind_vars {
             Some(text) => {
-                Some(Variables::parse(&text, '=').context("-bind-vars must be name=VALUE")?)
+                Some(Variables::parse(&text, '=').context("--bind-vars must be name=VALUE")?)
             }
             None => old.bind_vars.filter(|_| bind_type == "templated-policy"),
         };

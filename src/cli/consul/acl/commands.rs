@@ -15,7 +15,7 @@ use super::show::Format;
 use super::{auth_method, binding_rule, policy, role, template, token};
 
 const NOT_REQUIRED: &str = "Tokens don't count yet: every client of an HTTP or HTTPS port may read and write all \
-    keys and services. Run \"portolan secure -acl\" before you open a port.";
+    keys and services. Run \"portolan secure --acl\" before you open a port.";
 
 /// The kinds of an agent's tokens, as the command and as the API name them.
 const AGENT_TOKENS: [(&str, &str); 7] = [
@@ -47,12 +47,16 @@ pub(crate) enum Acl {
     /// Shows the built-in policies.
     #[command(subcommand)]
     TemplatedPolicy(template::Command),
-    /// Manages tokens. A client sends the secret of a token; its accessor only names it.
+    /// Manages tokens.
+    ///
+    /// A client sends the secret of a token; its accessor only names it.
     #[command(subcommand)]
     Token(token::Command),
 }
 
-/// Creates the first token with all rights. This works once.
+/// Creates the first management token.
+///
+/// That token has all rights. This works once.
 ///
 /// FILE, or standard input for "-", has the UUID that the token gets as its secret.
 #[derive(Debug, clap::Args)]
@@ -65,7 +69,7 @@ pub(crate) struct Bootstrap {
     args: Vec<String>,
 }
 
-/// Sets one of the tokens that the agent uses itself.
+/// Sets one of the agent's tokens.
 ///
 /// TYPE is default, agent, dns, recovery (or master), replication or `config_file_service_registration`.
 /// TOKEN is the secret, @ and the name of a file, or "-" for standard input.
@@ -73,7 +77,7 @@ pub(crate) struct Bootstrap {
 pub(crate) struct SetAgentToken {
     #[command(flatten)]
     target: Servers,
-    #[arg(value_name = "TYPE TOKEN")]
+    #[arg(value_name = "TYPE TOKEN", allow_hyphen_values = true)]
     args: Vec<String>,
 }
 

@@ -24,7 +24,7 @@ pub(super) struct GrantFlags {
     /// A built-in policy, such as builtin/dns, builtin/service or builtin/node; may be repeated.
     #[arg(long = "templated-policy", value_name = "template")]
     pub(super) templated_policy: Vec<String>,
-    /// The variable of a single -templated-policy, as name:VALUE.
+    /// The variable of a single --templated-policy, as name:VALUE.
     #[arg(long, value_name = "name:value")]
     pub(super) var: Vec<String>,
 }
@@ -57,12 +57,12 @@ impl GrantFlags {
         let template_variables = match self.var.as_slice() {
             [] => None,
             [_] if self.templated_policy.len() != 1 => {
-                bail!("-var needs exactly one -templated-policy")
+                bail!("--var needs exactly one --templated-policy")
             }
             [var] => Some(Variables::parse(var, ':').with_context(|| {
                 format!("Malformed -var argument: {var:?}; the only variable is name:VALUE")
             })?),
-            _ => bail!("-var is given twice; the only variable is name:VALUE"),
+            _ => bail!("--var is given twice; the only variable is name:VALUE"),
         };
         let policy = |text: &str| {
             let (template_name, datacenters) = with_datacenters(text)

@@ -49,7 +49,9 @@ pub(crate) struct Create {
     token_secret: bool,
 }
 
-/// Deletes a policy. Its tokens and roles lose its rights.
+/// Deletes a policy.
+///
+/// Its tokens and roles lose its rights.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
@@ -58,7 +60,9 @@ pub(crate) struct Delete {
     selection: Selection,
 }
 
-/// Lists all policies, without their rules.
+/// Lists the policies.
+///
+/// Their rules are left out.
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
     #[command(flatten)]
@@ -78,7 +82,9 @@ pub(crate) struct Read {
     output: Output,
 }
 
-/// Changes a policy. With both -id and -name, it gets that name.
+/// Changes a policy.
+///
+/// With both --id and --name, it gets that name.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
     #[command(flatten)]
@@ -139,7 +145,7 @@ impl Create {
     async fn run(self) -> Result<String> {
         if self.from_token.is_some() || self.token_secret {
             bail!(
-                "-from-token and -token-secret are not supported: this program has no legacy tokens."
+                "-from-token and -token-secret are not supported: Portolan has no legacy tokens."
             );
         }
         let name = given(self.name.as_ref()).context("Missing require '-name' flag")?.to_owned();

@@ -1,5 +1,5 @@
 //! Tokens, policies and roles as the HTTP API has them. The fields are in the order in which
-//! Consul's command line prints them with `-format=json`.
+//! Consul's command line prints them with `--format=json`.
 
 use serde::{Deserialize, Serialize};
 
@@ -129,7 +129,7 @@ pub(super) struct Role {
     pub(super) version: Version,
 }
 
-/// What `-meta` shows.
+/// What `--meta` shows.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Version {

@@ -37,7 +37,9 @@ pub(crate) struct Create {
     output: Output,
 }
 
-/// Deletes a role. Its tokens lose its rights.
+/// Deletes a role.
+///
+/// Its tokens lose its rights.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
@@ -66,7 +68,9 @@ pub(crate) struct Read {
     output: Output,
 }
 
-/// Adds policies and identities to a role. With both -id and -name, it gets that name.
+/// Changes a role.
+///
+/// The given policies and identities are added to the role. With both --id and --name, it gets that name.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
     #[command(flatten)]

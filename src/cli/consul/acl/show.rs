@@ -54,7 +54,7 @@ pub(super) trait Shown: Serialize {
 impl Format {
     pub(super) fn style(&self, meta: bool) -> Result<Style> {
         match self.format.as_str() {
-            "pretty" => Ok(Style::Pretty { meta }),
+            "pretty" | "table" => Ok(Style::Pretty { meta }),
             "json" => Ok(Style::Json),
             other => bail!("Unknown format: {other}"),
         }

@@ -21,7 +21,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         format: Format,
     },
-    /// Shows the rules that a templated policy gives with a variable.
+    /// Shows the rules that a template produces.
     Preview {
         #[command(flatten)]
         named: Named,
@@ -71,7 +71,7 @@ impl Command {
             Self::Preview { named, var } => {
                 let variables =
                     var.map_or(Some(Variables::default()), |text| Variables::parse(&text, ':'));
-                let body = serde_json::to_vec(&variables.context("-var must be name:VALUE")?)?;
+                let body = serde_json::to_vec(&variables.context("--var must be name:VALUE")?)?;
                 let answer =
                     named.agent.open()?.send(Method::POST, named.path("preview")?, &[], body).await;
                 let answer = answer

@@ -82,7 +82,7 @@ fn wrong_lines_send_nothing() {
     for (line, expected) in [
         ("acl token create -policy-name=a -format=yaml", "Unknown format: yaml"),
         ("acl token create -policy-name a b -expires-ttl=1h", "Too many arguments"),
-        ("acl token create -policy-name=a -var=name:x", "-var needs exactly one"),
+        ("acl token create -policy-name=a -var=name:x", "--var needs exactly one"),
         ("acl token create -templated-policy=a -var=x:y", "Malformed -var argument"),
         ("acl token update -id=a -upgrade-legacy", "-upgrade-legacy is not supported"),
         ("acl policy create -name=a -from-token=b", "-from-token and -token-secret are not"),

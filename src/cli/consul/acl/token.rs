@@ -32,7 +32,7 @@ struct Accessor {
     /// The accessor of the token, a beginning of it that no other has, or "anonymous".
     #[arg(long, value_name = "accessor")]
     id: Option<String>,
-    /// The same as -id.
+    /// The same as --id.
     #[arg(long = "accessor-id", value_name = "accessor")]
     accessor_id: Option<String>,
 }
@@ -50,7 +50,9 @@ struct Rights {
     role_name: Vec<String>,
 }
 
-/// Creates a token with the rights of another one, and a secret of its own.
+/// Clones a token.
+///
+/// The new token has the same rights and a different secret.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Duplicate {
     #[command(flatten)]
@@ -64,7 +66,9 @@ pub(crate) struct Duplicate {
     format: Format,
 }
 
-/// Creates a token. It needs at least one policy, role or identity.
+/// Creates a token.
+///
+/// It needs at least one policy, role or identity.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -127,7 +131,7 @@ pub(crate) struct Read {
 
 /// Changes a token.
 ///
-/// A flag such as -policy-name replaces all policies of the token, and an empty value removes them.
+/// A flag such as --policy-name replaces all policies of the token, and an empty value removes them.
 /// The flags that begin with -append add to them. A kind of right that no flag names stays.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
@@ -180,16 +184,16 @@ struct Append {
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 struct Merge {
-    /// Let -policy-id and -policy-name add to the policies.
+    /// Let --policy-id and --policy-name add to the policies.
     #[arg(long = "merge-policies")]
     policies: bool,
-    /// Let -role-id and -role-name add to the roles.
+    /// Let --role-id and --role-name add to the roles.
     #[arg(long = "merge-roles")]
     roles: bool,
-    /// Let -service-identity add to the service identities.
+    /// Let --service-identity add to the service identities.
     #[arg(long = "merge-service-identities")]
     service_identities: bool,
-    /// Let -node-identity add to the node identities.
+    /// Let --node-identity add to the node identities.
     #[arg(long = "merge-node-identities")]
     node_identities: bool,
 }
@@ -297,7 +301,7 @@ impl Create {
             description: self.description,
             grants: self.rights.resolve(&api).await?,
             local: self.local,
-            lifetime: lifetime.transpose().context("-expires-ttl is too long")?,
+            lifetime: lifetime.transpose().context("--expires-ttl is too long")?,
             ..Token::default()
         };
         style.one(&write(&api, "acl/token", &token).await.context("Failed to create new token")?)
@@ -328,7 +332,7 @@ impl Update {
     async fn run(self) -> Result<String> {
         let Self { agent, accessor, description, mut rights, append, merge, output, .. } = self;
         if self.upgrade_legacy {
-            bail!("-upgrade-legacy is not supported: this program has no legacy tokens.");
+            bail!("-upgrade-legacy is not supported: Portolan has no legacy tokens.");
         }
         let (style, api) = (output.style()?, agent.open()?);
         let id = accessor.determine(&api, NO_ID_TO_UPDATE).await?;

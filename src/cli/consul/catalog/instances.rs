@@ -4,18 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use base::model::{AGENT_CHECK, host_port};
-use cli_base::columns::{printable, row, table};
+use cli_base::columns::{printable, row};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use serde::Deserialize;
 
-/// Lists each instance of a service with its host, address and health; without a name, those of all
-/// services. DNS leaves out instances that are critical.
+/// Lists service instances and their health.
+///
+/// Without SERVICE, it lists the instances of all services. DNS leaves out instances that are critical.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Instances {
     #[command(flatten)]
     target: Servers,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(value_name = "SERVICE")]
     args: Vec<String>,
 }
@@ -82,7 +86,7 @@ impl Instances {
             }
             rows.extend(found.iter().map(Instance::row));
         }
-        console.print(table(&rows)).map(|()| DONE)
+        self.listing.print(&rows, console).map(|()| DONE)
     }
 }
 

@@ -3,17 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
-use cli_base::columns::{row, table};
+use cli_base::columns::row;
 use cli_base::console::{Console, DONE};
 use cli_base::flags::NoPair;
+use cli_base::listing::{Listing, print_json};
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use serde::Deserialize;
+use serde_json::json;
 
 /// How many characters of a node's id the short list shows.
 const ID_LETTERS: usize = 8;
 
-/// Lists the datacenters, nodes and services of the cluster.
+/// Lists datacenters, nodes and services.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Catalog {
     Datacenters(Datacenters),
@@ -27,6 +29,8 @@ pub(crate) enum Catalog {
 pub(crate) struct Datacenters {
     #[command(flatten)]
     target: Servers,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -51,11 +55,15 @@ pub(crate) struct Nodes {
     /// Show only nodes that provide this service.
     #[arg(long, value_name = "name")]
     service: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Lists the names of the services of a datacenter. "instances" shows their hosts and health.
+/// Lists the services of a datacenter.
+///
+/// "instances" shows their hosts and health.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Services {
     #[command(flatten)]
@@ -69,6 +77,8 @@ pub(crate) struct Services {
     /// Show each service's tags.
     #[arg(long)]
     tags: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -127,7 +137,11 @@ impl Datacenters {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let found = self.target.open()?.get("catalog/datacenters", &[]).await;
         let names = found.and_then(|answer| answer.list::<String>());
-        for name in names.context("Error listing datacenters")? {
+        let names = names.context("Error listing datacenters")?;
+        if self.listing.is_json() {
+            return print_json(&names, console).map(|()| DONE);
+        }
+        for name in names {
             console.print(name)?;
         }
         Ok(DONE)
@@ -151,7 +165,7 @@ impl Nodes {
         query.extend(self.filter.iter().map(|filter| ("filter", filter.as_str())));
         let nodes = self.target.open()?.get_stored::<Option<Vec<Host>>>(path, &query).await;
         let nodes = nodes.context("Error listing nodes")?.unwrap_or_default();
-        if nodes.is_empty() {
+        if nodes.is_empty() && !self.listing.is_json() {
             console.print_error("No nodes match the given query - try expanding your search.")?;
             return Ok(DONE);
         }
@@ -161,14 +175,15 @@ impl Nodes {
             row(["Node", "ID", "Address", "DC"])
         }];
         rows.extend(nodes.iter().map(|node| self.line(node)));
-        console.print(table(&rows))?;
+        self.listing.print(&rows, console)?;
         Ok(DONE)
     }
 
     /// The row of a node in the list.
     fn line(&self, node: &Host) -> Vec<String> {
         if !self.detailed {
-            let id: String = node.id.chars().take(ID_LETTERS).collect();
+            let letters = if self.listing.is_json() { usize::MAX } else { ID_LETTERS };
+            let id: String = node.id.chars().take(letters).collect();
             return row([&node.name, &id, &node.address, &node.datacenter]);
         }
         let tagged = joined(node.tagged_addresses.as_ref());
@@ -180,6 +195,10 @@ impl Nodes {
 impl Services {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let services = self.read().await.context("Error listing services")?;
+        if self.listing.is_json() {
+            let all = services.iter().map(|(name, tags)| json!({"Name": name, "Tags": tags}));
+            return print_json(&all.collect::<Vec<_>>(), console).map(|()| DONE);
+        }
         if services.is_empty() {
             console
                 .print_error("No services match the given query - try expanding your search.")?;

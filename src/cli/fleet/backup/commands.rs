@@ -4,6 +4,7 @@ use anyhow::Result;
 use cli_base::api::Api;
 use cli_base::columns::shown;
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::target::Target;
 use fleet_types::backups::{BackupCommand, ServiceBackup, circumstances};
 
@@ -18,11 +19,20 @@ type Outcomes = Vec<(String, Option<String>)>;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Backup {
-    /// Reads all backups back, and then deletes the data that none needs.
+    /// Verifies all backups, and deletes unused data.
     Check(Plain),
-    /// Lists the services with their last backups, or all backups of a project or service.
-    Ls(Named),
-    /// Backs up a project or a service, or else everything, and waits.
+    /// Lists backups.
+    ///
+    /// Without NAME, it lists each service with its last backup. With NAME, it lists all backups of that project or service.
+    Ls {
+        #[command(flatten)]
+        named: Named,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Starts a backup and waits for it.
+    ///
+    /// NAME is a project or a service. Without NAME, everything is backed up.
     Now {
         #[command(flatten)]
         named: Named,
@@ -30,7 +40,9 @@ pub(crate) enum Backup {
         #[arg(long)]
         accept: bool,
     },
-    /// Mends the damage that a check has found, or else begins a new repository. Deletes no backup.
+    /// Repairs a damaged backup repository.
+    ///
+    /// If the damage that "backup check" has found can't be repaired, it starts a new repository. It deletes no backup.
     Repair(Plain),
     Restore(Restore),
     /// Deletes one backup.
@@ -38,16 +50,19 @@ pub(crate) enum Backup {
         #[command(flatten)]
         target: Target,
         /// Do not ask.
-        #[arg(long, alias = "y")]
+        #[arg(long)]
         yes: bool,
         /// The service, and an id from "backup ls SERVICE".
         #[arg(value_name = "SERVICE ID")]
         args: Vec<String>,
     },
-    /// Sets or shows the place of backups.
+    /// Sets or shows where backups are stored.
     #[command(subcommand)]
     Target(TargetCommand),
-    /// Starts a service without a network on its last backup, waits for its health check, and removes it again.
+    /// Tests a backup by starting its service.
+    ///
+    /// The service starts without a network on its last backup. The command waits for the health check, and then removes the
+    /// test container.
     Test {
         #[command(flatten)]
         named: Named,
@@ -59,10 +74,15 @@ pub(crate) enum Backup {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TargetCommand {
-    /// Sends backups to a bucket of S3, or to a folder that all hosts have mounted. Prints their password, once.
+    /// Sets where backups are stored.
+    ///
+    /// The target is an S3 bucket, or a directory that all hosts have mounted. The password of the backups is printed only
+    /// once.
     ///
     /// A bucket is `s3:https://SERVER/BUCKET`, with its credentials in `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. To change
     /// these, set the same address again.
+    ///
+    /// Without a target, a host's backups are in backups/kept/ID in the data directory of another host.
     Set {
         #[command(flatten)]
         target: Target,
@@ -70,7 +90,7 @@ pub(crate) enum TargetCommand {
         #[arg(value_name = "URL")]
         args: Vec<String>,
     },
-    /// Prints the address of the target.
+    /// Shows where backups are stored.
     Show(Plain),
 }
 
@@ -99,7 +119,7 @@ impl Backup {
             Self::Check(Plain { target, args })
             | Self::Repair(Plain { target, args })
             | Self::Target(TargetCommand::Show(Plain { target, args })) => (target, args, 0),
-            Self::Ls(Named { target, args })
+            Self::Ls { named: Named { target, args }, .. }
             | Self::Now { named: Named { target, args }, .. }
             | Self::Test { named: Named { target, args }, .. }
             | Self::Target(TargetCommand::Set { target, args }) => (target, args, 1),
@@ -121,8 +141,8 @@ impl Backup {
             (Self::Test { command, .. }, [name]) => {
                 test(api, name, command.as_deref(), console).await
             }
-            (Self::Ls(_), []) => list_services(api, console).await,
-            (Self::Ls(_), [name]) => list_backups(api, name, console).await,
+            (Self::Ls { listing, .. }, []) => list_services(api, *listing, console).await,
+            (Self::Ls { listing, .. }, [name]) => list_backups(api, name, *listing, console).await,
             (Self::Target(TargetCommand::Set { .. }), [url]) => set_target(api, url, console).await,
             (Self::Target(TargetCommand::Show(_)), []) => {
                 let url: Option<String> = ask(api, &BackupCommand::ShowTarget).await?;

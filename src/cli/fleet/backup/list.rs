@@ -6,8 +6,10 @@ use base::time::wall_seconds;
 use cli_base::api::Api;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE, FAILED};
+use cli_base::listing::{Listing, print_json};
 use fleet_types::backups::{BackupCommand, Saved, ServiceBackup, TestDepth, age, doubts, size};
 use fleet_types::date;
+use serde_json::{Value, json};
 
 use super::client::{ask, named};
 
@@ -25,8 +27,44 @@ fn tested_cell(time: Option<u64>, depth: Option<TestDepth>) -> String {
     }
 }
 
-pub(super) async fn list_services(api: &Api, console: &mut Console<'_>) -> Result<u8> {
+/// A backup for scripts. Times are in seconds since 1970, and sizes are in bytes.
+fn backup_json(saved: &Saved, service: &str) -> Value {
+    json!({
+        "ID": saved.id,
+        "Service": service,
+        "Time": saved.time,
+        "Size": saved.bytes(),
+        "New": saved.added,
+        "PauseMillis": saved.paused_millis,
+        "Host": saved.place.owner.name,
+        "Place": place(saved),
+        "Warning": saved.warning().map(|why| why.to_string()),
+    })
+}
+
+fn service_json(service: &ServiceBackup) -> Value {
+    json!({
+        "Service": service.name,
+        "EverySeconds": service.every,
+        "Last": service.last.as_ref().map(|last| backup_json(last, &service.name)),
+        "Failure": service.failure,
+        "Tested": service.tested,
+        "TestDepth": service.test_depth,
+        "TestFailure": service.test_failure,
+    })
+}
+
+pub(super) async fn list_services(
+    api: &Api,
+    listing: Listing,
+    console: &mut Console<'_>,
+) -> Result<u8> {
     let all: Vec<ServiceBackup> = ask(api, &BackupCommand::Services).await?;
+    if listing.is_json() {
+        return print_json(&all.iter().map(service_json).collect::<Vec<_>>(), console)
+            .map(|()| DONE);
+    }
+
     let mut rows =
         vec![row(["SERVICE", "EVERY", "LAST", "SIZE", "NEW", "PAUSE", "PLACE", "TESTED"])];
     for ServiceBackup { name, every, last, tested, test_depth, .. } in &all {
@@ -65,9 +103,15 @@ pub(super) async fn list_services(api: &Api, console: &mut Console<'_>) -> Resul
     Ok(DONE)
 }
 
-pub(super) async fn list_backups(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8> {
+pub(super) async fn list_backups(
+    api: &Api,
+    name: &str,
+    listing: Listing,
+    console: &mut Console<'_>,
+) -> Result<u8> {
     let (mut rows, mut code) =
         (vec![row(["ID", "SERVICE", "TIME", "SIZE", "HOST", "PLACE"])], DONE);
+    let mut objects = Vec::new();
     for service in named(api, name).await? {
         let (all, errors): (Vec<Saved>, Vec<String>) =
             ask(api, &BackupCommand::List(service.clone())).await?;
@@ -76,9 +120,11 @@ pub(super) async fn list_backups(api: &Api, name: &str, console: &mut Console<'_
             if let Some(why) = saved.warning() {
                 console.print_error(format_args!("Warning: {id} may lack data: {why}."))?;
             }
+            let service = if saved.service.is_empty() { &service } else { &saved.service };
+            objects.push(backup_json(&saved, service));
             rows.push(vec![
                 id,
-                shown(if saved.service.is_empty() { &service } else { &saved.service }),
+                shown(service),
                 date(saved.time),
                 size(saved.bytes()),
                 host,
@@ -89,6 +135,9 @@ pub(super) async fn list_backups(api: &Api, name: &str, console: &mut Console<'_
             code = FAILED;
             console.print_error(shown(&format!("Error: {error}")))?;
         }
+    }
+    if listing.is_json() {
+        return print_json(&objects, console).map(|()| code);
     }
     console.print(table(&rows)).map(|()| code)
 }

@@ -1,4 +1,4 @@
-//! `backup`, and what `node rm` and `cluster create` need for their flag `-restore`. [`fleet_types::backups`] explains backups.
+//! `backup`, and what `node rm` and `cluster create` need for their flag `--restore`. [`fleet_types::backups`] explains backups.
 
 mod client;
 mod commands;

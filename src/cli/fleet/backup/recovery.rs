@@ -39,7 +39,7 @@ pub(crate) async fn agree_to_removal(
     let brings_data = plan.iter().any(|item| item.problem.is_none() && item.time.is_some());
     if !brings_data && plan.iter().any(|item| item.problem.is_some()) {
         bail!(
-            "Nothing has changed, because no data can come back. Without -restore, the command removes {host} all the same"
+            "Nothing has changed, because no data can come back. Without --restore, the command removes {host} all the same"
         );
     }
     hand_over(api, host, true, console).await?;
@@ -82,7 +82,7 @@ pub async fn recover(
     only: Option<RestoreRequest>,
     console: &mut Console<'_>,
 ) -> Result<u8> {
-    const AGAIN: &str = "Not all services are back. \"portolan backup restore -lost\" tries again for those that wait, and takes another backup with a service and an id";
+    const AGAIN: &str = "Not all services are back. \"portolan backup restore --lost\" tries again for those that wait, and takes another backup with a service and an id";
     let all: Vec<Recovered> =
         ask(api, &only.map_or(BackupCommand::Recover, BackupCommand::RecoverOnly))
             .await

@@ -22,9 +22,13 @@ use super::recovery::{recover, show_recovery};
 use crate::dns_advice::EntryHosts;
 use crate::volume::confirm;
 
-/// Gives a service or a project the data of its last backup, or of another one. Prints its plan, and asks.
+/// Restores a service or a project.
+///
+/// It uses the last backup unless you name another one. It prints its plan and asks for confirmation.
 ///
 /// The users of the data stop when the backup has arrived, and start again. The earlier data stays under another name.
+///
+/// Backups from an earlier name of the service are found too. --to also works for a mount, a service or a host that is gone.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
@@ -45,7 +49,7 @@ pub(crate) struct Restore {
     #[arg(long = "dry-run")]
     dry_run: bool,
     /// Do not ask.
-    #[arg(long, alias = "y")]
+    #[arg(long)]
     yes: bool,
     /// The service or the project, and an id from "backup ls NAME".
     #[arg(value_name = "NAME ID")]
@@ -100,7 +104,7 @@ impl Restore {
 
     async fn request(&self, api: &Api) -> Result<RestoreRequest> {
         let choice = match (self.args.get(1), &self.at) {
-            (Some(_), Some(_)) => bail!("Give an id or -at, and not both"),
+            (Some(_), Some(_)) => bail!("Give an id or --at, and not both"),
             (Some(id), None) if id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
                 Choice::Id(id.to_lowercase())
             }

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use base::go_format::format_duration;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Target;
 use client::Secret;
@@ -25,7 +26,9 @@ pub(crate) enum Datacenter {
     Unlink(Unlink),
 }
 
-/// Prints the command with which one other datacenter links to this one.
+/// Prints an invitation for another datacenter.
+///
+/// The invitation is a command with which one other datacenter links to this one.
 ///
 /// The other datacenter connects to this one, so invite from the side that is not behind NAT.
 #[derive(Debug, clap::Args)]
@@ -41,7 +44,9 @@ pub(crate) struct Invite {
     args: Vec<String>,
 }
 
-/// Links this datacenter to the one that has printed the line.
+/// Accepts the invitation of another datacenter.
+///
+/// LINE is what "datacenter invite" has printed there.
 ///
 /// Without a line, or with "-", it is read from standard input, which keeps it out of the shell's history.
 #[derive(Debug, clap::Args)]
@@ -55,19 +60,22 @@ pub(crate) struct Link {
     args: Vec<String>,
 }
 
-/// Lists the other datacenters, the nearest first, with their state, round trip and last error.
+/// Lists the linked datacenters.
+///
+/// The nearest comes first. Each has its state, round-trip time and last error.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     target: Target,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Removes the link to a datacenter, which loses all its rights here. It need not be reachable.
+/// Removes the link to a datacenter.
+///
+/// That datacenter loses all its rights here. It need not be reachable.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Unlink {
     #[command(flatten)]
@@ -138,7 +146,7 @@ impl Invite {
         console.print(format_args!("portolan datacenter link {}", line.0))?;
         console.flush()?;
         console.print_error(format_args!(
-            "\nIts servers must reach {} by TCP. -address names other addresses.",
+            "\nIts servers must reach {} by TCP. --address names other addresses.",
             addresses.join(" or ")
         ))?;
         console.print_error(rights(&datacenter, "the other datacenter", requires_tokens))
@@ -174,7 +182,7 @@ impl Link {
             api.put("internal/datacenter-link", &[], body).await.context("Error linking")?;
         }
         console.print(format_args!(
-            "Linked {datacenter} and {name}. Try \"portolan catalog services -datacenter={name}\"."
+            "Linked {datacenter} and {name}. Try \"portolan catalog services --datacenter={name}\"."
         ))?;
         console.flush()?;
         console.print_error(rights(&datacenter, &name, requires_tokens))
@@ -188,8 +196,8 @@ pub(crate) fn with_tokens(others: &str) -> String {
          sides know. Give the agents there one with \"portolan acl set-agent-token dns\". Or run this here,\n\
          which shows the service web and all nodes to everyone without a token, also in the datacenters\n\
          that share tokens with this one:\n  \
-         portolan acl policy create -name shared -rules 'service \"web\" {{ policy = \"read\" }} node_prefix \"\" {{ policy = \"read\" }}'\n  \
-         portolan acl token update -id anonymous -append-policy-name shared"
+         portolan acl policy create --name shared --rules 'service \"web\" {{ policy = \"read\" }} node_prefix \"\" {{ policy = \"read\" }}'\n  \
+         portolan acl token update --id anonymous --append-policy-name shared"
     )
 }
 
@@ -201,7 +209,7 @@ fn rights(own: &str, other: &str, requires_tokens: bool) -> String {
     format!(
         "{own} requires no token, so every client in {other}, and in those linked to it, can read and change\n\
          the keys, services and sessions of {own}, and fire events here. None can deploy or join.\n\
-         \"portolan secure -acl\" requires tokens."
+         \"portolan secure --acl\" requires tokens."
     )
 }
 
@@ -217,7 +225,7 @@ impl Unlink {
             bail!(
                 "{name} is the primary datacenter. Its tokens and policies work here while it is down, but not \
                  without the link.\nTo keep them, first set primary_datacenter to the name of this datacenter on all \
-                 its servers, and restart these.\nTo end them, run \"portolan datacenter unlink -yes {name}\""
+                 its servers, and restart these.\nTo end them, run \"portolan datacenter unlink --yes {name}\""
             );
         }
         api.delete(ApiPath::named("internal/datacenter/", &name), &[]).await?;
@@ -229,7 +237,7 @@ impl Ls {
     async fn run(&self, console: &mut Console<'_>) -> Result<()> {
         let all: Vec<DatacenterView> =
             self.target.open()?.get_json("internal/datacenters", &[]).await?;
-        if self.json {
+        if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&all)?);
         } else if all.is_empty() {
             return console

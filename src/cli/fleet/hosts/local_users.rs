@@ -1,4 +1,4 @@
-//! `secure -local-users`: limits the users who may not use Docker.
+//! `secure --local-users`: limits the users who may not use Docker.
 
 use anyhow::{Context as _, Result};
 use cli_base::api::Api;
@@ -25,7 +25,7 @@ pub(super) async fn limit(api: &Api, asking: Asking, console: &mut Console<'_>) 
         return Ok(code);
     }
     api.put(ROUTE, &[], Vec::new()).await.context("Error limiting local users")?;
-    let text = "Local users are limited. \"portolan secure -no-local-users\" undoes this.";
+    let text = "Local users are limited. \"portolan secure --no-local-users\" undoes this.";
     console.print(text).map(|()| DONE)
 }
 
@@ -37,7 +37,7 @@ pub(super) async fn stop_limiting(
     if let Some(code) = explain(RIGHTS, asking, console)? {
         return Ok(code);
     }
-    api.delete(ROUTE, &[]).await.context("Error undoing \"secure -local-users\"")?;
+    api.delete(ROUTE, &[]).await.context("Error undoing \"secure --local-users\"")?;
     console.print("Local users are not limited.").map(|()| DONE)
 }
 
@@ -49,6 +49,6 @@ fn explain(changes: &str, asking: Asking, console: &mut Console<'_>) -> Result<O
     } else if asking.yes || confirm("Do you want that?", console)? {
         Ok(None)
     } else {
-        console.fail("Nothing has changed. -yes confirms without a question.").map(Some)
+        console.fail("Nothing has changed. --yes confirms without a question.").map(Some)
     }
 }

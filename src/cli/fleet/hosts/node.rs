@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result};
 use cli_base::api::Api;
 use cli_base::columns::printable;
 use cli_base::console::{Console, DONE, FAILED};
+use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::remote::REPORT_PATH;
 use cli_base::target::Servers;
@@ -31,22 +32,30 @@ const USAGE_MAX: Duration = Duration::from_secs(1);
 /// Adds, lists, approves, promotes, demotes, labels, drains and removes the hosts of the cluster.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Node {
-    /// Lets a drained host get containers again.
+    /// Lets a drained host run containers again.
     Activate(OfHost),
     Add(Add),
-    /// Gives an identity to a host that has joined without the join secret.
+    /// Gives a host an identity.
+    ///
+    /// This is for a host that has joined without the join secret.
     ///
     /// First compare its key: "node inspect" shows it here, and "status" on that host.
     Approve(OfHost),
     Capacity(Capacity),
-    /// Makes a server an agent. It starts again by itself, and deletes its copy of the data.
+    /// Turns a server into an agent.
+    ///
+    /// It restarts by itself, and deletes its copy of the cluster's data.
+    ///
+    /// To replace a reinstalled server manually, join it, demote the old entry by its ID, and promote the new one.
     Demote(OfHost),
     Drain(Drain),
-    /// Shows all that is known of a host, as JSON.
+    /// Shows details of a host as JSON.
     Inspect(OfHost),
     Label(Label),
     Ls(Ls),
-    /// Makes a host a server. It starts again by itself, and gets all secrets of the cluster.
+    /// Turns an agent into a server.
+    ///
+    /// It restarts by itself, and gets all secrets of the cluster.
     Promote(OfHost),
     Rebalance(Rebalance),
     Rm(Rm),
@@ -55,16 +64,15 @@ pub(crate) enum Node {
     Servers(Ls),
 }
 
-/// Lists the hosts with their roles and identities, and with what they use.
+/// Lists the hosts with roles and usage.
 ///
 /// The network is in bytes a second, and the disk is the fullest one with data of Docker or of the agent.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     target: Servers,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -135,7 +143,7 @@ impl Ls {
         let answer = answer.context("Error listing the hosts")?;
         // In a cluster that is not secure, everybody may use this as another name of `catalog nodes`.
         if matches!(answer.status, 403 | 404)
-            && !self.json
+            && !self.listing.is_json()
             && api.get_json::<Value>("agent/self", &[]).await?["Identity"].is_null()
         {
             return list_nodes(self.target.clone(), console).await;
@@ -148,7 +156,7 @@ impl Ls {
             .and_then(Result::ok)
             .unwrap_or_default();
         hosts.add_use(&usage);
-        if self.json {
+        if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&hosts.nodes)?).map(|()| DONE);
         }
         let scheduled = fleet.hosts().await.unwrap_or_default();
@@ -163,7 +171,7 @@ impl Ls {
         }
         match hosts.stage.as_str() {
             "open" => console
-                .print_error("Hosts have no identities here; see \"portolan secure -help\".")?,
+                .print_error("Hosts have no identities here; see \"portolan secure --help\".")?,
             "converting" => {
                 console.print_error("The conversion is not complete; run \"portolan secure\".")?;
             }

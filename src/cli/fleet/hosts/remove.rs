@@ -27,9 +27,13 @@ use crate::volume::{confirm, last_volumes};
 /// How long a host may take to show that it is up.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Throws a host out, also one that still runs.
+/// Removes a host from the cluster.
+///
+/// This also works for a host that is still running.
 ///
 /// The backups that it keeps are first copied to another host. This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
+///
+/// With --restore, the backups that the host keeps for other hosts are lost with it, and the command names them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rm {
     #[command(flatten)]
@@ -37,11 +41,11 @@ pub(crate) struct Rm {
     /// Also start its services on other hosts, with the data of their last backups. This shows their ages first, and asks.
     #[arg(long)]
     restore: bool,
-    /// Also start its copies with x-per-copy on other hosts, empty, so that they fill from the other copies. Without this, it asks.
+    /// Also start its replicas with x-per-replica on other hosts, empty, so that they fill from the other replicas. Without this, it asks.
     #[arg(long)]
     refill: bool,
     /// Do not ask.
-    #[arg(long, alias = "y")]
+    #[arg(long)]
     yes: bool,
     /// The name or the id of the host.
     #[arg(value_name = "HOST")]
@@ -81,14 +85,14 @@ impl Rm {
         let Some((host, _)) =
             hosts.find(|(own, view)| own.eq_ignore_ascii_case(name) || view.host.id == *name)
         else {
-            return console.fail(format_args!("No host {name} runs containers. If it is removed already, run \"portolan backup restore -lost\""));
+            return console.fail(format_args!("No host {name} runs containers. If it is removed already, run \"portolan backup restore --lost\""));
         };
         // Its lease would outlast a power cut by some seconds, so the host itself is asked.
         let disk = Remote::new(Arc::new(fleet), &host);
         if timeout(ANSWER_MAX, disk.free_bytes()).await.is_ok_and(|answer| answer.is_ok()) {
             return console.fail(format_args!(
                 "{name} is up, and has newer data than its backups. Move that with \"compose home\" or \"volume move\", or run \
-                 \"node rm\" and then \"backup restore -lost\""
+                 \"node rm\" and then \"backup restore --lost\""
             ));
         }
         agree_to_removal(api, &host, self.yes, console).await?;
@@ -110,8 +114,8 @@ impl Rm {
         let last = last_volumes(api, host, self.restore).await?;
         if !last.is_empty() && self.refill {
             bail!(
-                "Nothing has changed: no copy on another host could fill {}, which may be the last with the data. \
-                 Wait until another copy is the primary, or bring {host} back. Without -refill, the host can be removed",
+                "Nothing has changed: no replica on another host could fill {}, which may be the last with the data. \
+                 Wait until another replica is the primary, or bring {host} back. Without --refill, the host can be removed",
                 shown(&last.join(", "))
             );
         } else if !last.is_empty() && !self.yes {
@@ -172,7 +176,7 @@ pub async fn remove_all_but(api: &Api, id: &str) -> Result<()> {
     {
         anyhow::ensure!(
             host.status != "alive",
-            "{} is alive, so not all hosts are gone; use \"node rm -restore\"",
+            "{} is alive, so not all hosts are gone; use \"node rm --restore\"",
             host.shown()
         );
         api.delete(ApiPath::named("internal/node/", &host.id), &[]).await?;

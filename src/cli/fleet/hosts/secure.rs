@@ -28,7 +28,9 @@ Each of these hosts gets a key and a certificate, and reaches the servers with T
   - Only \"portolan node promote\" adds servers once the cluster has had three.
   - No host can go back to an earlier version, and the conversion can't be undone.";
 
-/// Makes a running cluster secure: each host gets an identity, and can be removed with "node rm".
+/// Turns on host identities, encryption or ACLs.
+///
+/// Without flags, it makes a running cluster secure: each host gets an identity, and can be removed with "node rm".
 ///
 /// The command shows the hosts and what changes, and asks before it begins. Requests and containers are
 /// not disturbed. After an interruption, run it again.
@@ -51,7 +53,7 @@ pub(crate) struct Secure {
     /// Give these rights to every client of the HTTP port again.
     #[arg(long = "no-local-users", conflicts_with_all = ["local_users", "acl", "no_acl"])]
     no_local_users: bool,
-    /// Also encrypt the traffic of containers between hosts, with WireGuard. `-traffic=false` ends that.
+    /// Also encrypt the traffic of containers between hosts, with WireGuard. `--traffic=false` ends that.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(conflicts_with_all = ["no_acl", "no_local_users"])]
     traffic: Option<bool>,
@@ -59,7 +61,7 @@ pub(crate) struct Secure {
     #[arg(long = "dry-run")]
     dry_run: bool,
     /// Do not ask.
-    #[arg(long, alias = "y")]
+    #[arg(long)]
     yes: bool,
     #[arg(hide = true)]
     args: Vec<String>,
@@ -116,7 +118,7 @@ impl Secure {
             && !self.yes
             && !confirm("Do you know all these hosts, and want to go on?", console)?
         {
-            return console.fail("Nothing has changed. -yes confirms without a question.");
+            return console.fail("Nothing has changed. --yes confirms without a question.");
         }
         convert(api, hosts, console).await
     }

@@ -22,7 +22,9 @@ const PLAN_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
 const MEBIBYTE: u64 = 1024 * 1024;
 
-/// Sets or removes labels of a host, and prints all of them. Constraints in Compose files choose by labels.
+/// Sets or removes labels of a host.
+///
+/// It then prints all labels of the host. Constraints in Compose files choose by labels.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Label {
     #[command(flatten)]
@@ -32,12 +34,14 @@ pub(crate) struct Label {
     args: Vec<String>,
 }
 
-/// Sets how much containers may reserve on a host, and prints it.
+/// Sets a host's CPU and memory capacity.
+///
+/// The capacity is how much containers may reserve. The command prints the result.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Capacity {
     #[command(flatten)]
     target: Servers,
-    /// Processors, such as 1.5; 0 for all that the host has.
+    /// CPUs, such as 1.5; 0 for all that the host has.
     #[arg(long, value_name = "number", value_parser = parse_cpus)]
     cpus: Option<u64>,
     /// Memory, such as 512m or 4g; 0 for all that the host has.
@@ -48,7 +52,9 @@ pub(crate) struct Capacity {
     args: Vec<String>,
 }
 
-/// Moves the containers of Compose projects off a host, and keeps new ones away.
+/// Moves all replicas off a host.
+///
+/// The host gets no new containers of Compose projects until "node activate".
 ///
 /// Containers whose data is on the host stay. The command names them, and then ends with 1.
 #[derive(Debug, clap::Args)]
@@ -63,7 +69,9 @@ pub(crate) struct Drain {
     args: Vec<String>,
 }
 
-/// Switches rebalancing on or off for the whole cluster, and prints which it is.
+/// Turns rebalancing on or off.
+///
+/// The setting applies to the whole cluster. The command prints it.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rebalance {
     #[command(flatten)]
@@ -85,7 +93,7 @@ impl Drain {
         let before = fleet.projects().await?;
         if fleet.change_host(name, &change).await?.settings.discards_anonymous != discards_anonymous
         {
-            bail!("{name} is drained, but this server is too old for -discard-anonymous");
+            bail!("{name} is drained, but this server is too old for --discard-anonymous");
         }
         if discards_anonymous {
             await_discards(&fleet, name, &before).await?;
@@ -176,9 +184,8 @@ impl Capacity {
         let millicpus = or_own(settings.capacity.millicpus, host.capacity.millicpus);
         let mebibytes = or_own(settings.capacity.memory, host.capacity.memory) / MEBIBYTE;
         let (whole, part) = (millicpus / 1000, millicpus % 1000 / 10);
-        let text = format!(
-            "Containers may reserve {whole}.{part:02} processors and {mebibytes} MiB on {name}."
-        );
+        let text =
+            format!("Containers may reserve {whole}.{part:02} CPUs and {mebibytes} MiB on {name}.");
         console.print(text).map(|()| DONE)
     }
 }
@@ -199,7 +206,7 @@ fn thousandths(text: &str) -> Option<u64> {
     format!("{whole}{part:0<3}").parse().ok().filter(|_| part.len() <= 3 && !text.is_empty())
 }
 
-/// Lets a drained host get containers again.
+/// Lets a drained host run containers again.
 pub(super) async fn activate(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
     // With this label, the next reboot would also end a drain of an administrator.
     let labels = [(HOST_REBOOT.to_owned(), None)].into();

@@ -1,4 +1,4 @@
-//! `secure -acl`: shows which callers would be refused, and then requires tokens.
+//! `secure --acl`: shows which callers would be refused, and then requires tokens.
 
 use std::collections::BTreeMap;
 
@@ -120,11 +120,11 @@ pub(super) async fn require(api: &Api, asking: Asking, console: &mut Console<'_>
         };
     }
     if !survey.required && !asking.yes && !confirm("Do you want to require tokens now?", console)? {
-        return console.fail("Tokens are not required. -yes confirms without a question.");
+        return console.fail("Tokens are not required. --yes confirms without a question.");
     }
     // If they are required already, this brings back a token for DNS that was deleted.
     api.put("internal/secure-acl", &[], Vec::new()).await.context("Error requiring tokens")?;
-    console.print("Tokens are required. \"portolan secure -no-acl\" undoes this.").map(|()| DONE)
+    console.print("Tokens are required. \"portolan secure --no-acl\" undoes this.").map(|()| DONE)
 }
 
 pub(super) async fn stop_requiring(
@@ -137,8 +137,8 @@ pub(super) async fn stop_requiring(
         return Ok(DONE);
     }
     if !asking.yes && !confirm("Do you want that?", console)? {
-        return console.fail("Nothing has changed. -yes confirms without a question.");
+        return console.fail("Nothing has changed. --yes confirms without a question.");
     }
-    api.delete("internal/secure-acl", &[]).await.context("Error undoing \"secure -acl\"")?;
+    api.delete("internal/secure-acl", &[]).await.context("Error undoing \"secure --acl\"")?;
     console.print("The configuration of the servers decides about tokens again.").map(|()| DONE)
 }

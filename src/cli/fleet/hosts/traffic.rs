@@ -1,4 +1,4 @@
-//! `secure -traffic`: turns the encryption of the containers' traffic on or off.
+//! `secure --traffic`: turns the encryption of the containers' traffic on or off.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ pub(super) async fn run(
         return Ok(DONE);
     }
     if !asking.yes && !confirm("Do you want to go on?", console)? {
-        return console.fail("The encryption has not changed. -yes confirms without a question.");
+        return console.fail("The encryption has not changed. --yes confirms without a question.");
     }
     if to_on {
         encrypt_traffic(api).await?;
@@ -98,7 +98,7 @@ pub async fn encrypt_traffic(api: &Api) -> Result<()> {
         bail!("{}\nThe traffic between hosts stays unencrypted", obstacles(&last))
     } else {
         bail!(
-            "{}\nThe encryption does not work on all hosts. Mend that, and run this again",
+            "{}\nThe encryption does not work on all hosts. Fix that, and run this again",
             obstacles(&last)
         )
     }

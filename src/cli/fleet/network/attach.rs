@@ -9,7 +9,9 @@ use serde_json::json;
 
 const ROUTE: &str = "internal/network-attach/";
 
-/// Gives a running container of this host one more network interface.
+/// Adds a network interface to a container.
+///
+/// The container must be running on this host.
 ///
 /// With --network, the container joins a network, as with "docker network connect". With --bridge or
 /// --macvlan, it gets an interface in the network behind a bridge or an interface of the host. Docker

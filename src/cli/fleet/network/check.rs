@@ -10,7 +10,9 @@ use serde::Deserialize;
 /// The largest number of hosts whose results are printed one by one.
 const TABLE_HOSTS_MAX: usize = 12;
 
-/// Tests whether containers on all hosts can reach each other, and says how to mend what is broken.
+/// Tests the networks between all hosts.
+///
+/// It tests whether containers can reach each other, and says how to fix what is broken.
 ///
 /// Each host sends packets of several lengths to all others, the way that those of containers take, and
 /// asks for a name inside its own containers. The exit code is 0 only if all is well.

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use cli_base::api::Api;
 use cli_base::columns::{row, table};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Target;
 use serde::Deserialize;
@@ -14,7 +15,9 @@ use super::check::Check;
 
 const ROUTE: &str = "internal/network/";
 
-/// Creates, shows and removes the networks that containers on all hosts share.
+/// Manages overlay networks.
+///
+/// Containers on all hosts share these networks.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Network {
     Attach(Box<Attach>),
@@ -25,8 +28,9 @@ pub(crate) enum Network {
     Rm(Rm),
 }
 
-/// Creates a network. It appears in the Docker Engine of each host, so that "docker run --network
-/// NAME" connects a container to it.
+/// Creates a network.
+///
+/// It appears in the Docker Engine of each host, so that "docker run --network NAME" connects a container to it.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -48,7 +52,7 @@ pub(crate) struct Create {
     args: Vec<String>,
 }
 
-/// Shows a network and the hosts that have containers in it.
+/// Shows a network and its hosts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Inspect {
     #[command(flatten)]
@@ -62,11 +66,13 @@ pub(crate) struct Inspect {
 pub(crate) struct Ls {
     #[command(flatten)]
     target: Target,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
-/// Removes a network that no container uses.
+/// Removes an unused network.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rm {
     #[command(flatten)]
@@ -130,7 +136,7 @@ impl Create {
         };
         if self.encrypted {
             return console.fail(
-                "A network can't be encrypted alone. \"portolan secure -traffic\" encrypts all of them.",
+                "A network can't be encrypted alone. \"portolan secure --traffic\" encrypts all of them.",
             );
         }
         let mut body = json!({"EnableIPv6": self.ipv6});
@@ -186,7 +192,7 @@ impl Ls {
             found.and_then(|answer| answer.json()).context("Error reading the networks")?;
         let rows = networks.iter().map(|network| row([&network.name, &network.subnets()]));
         let title = row(["NETWORK", "SUBNET"]);
-        console.print(table(&std::iter::once(title).chain(rows).collect::<Vec<_>>()))?;
+        self.listing.print(&std::iter::once(title).chain(rows).collect::<Vec<_>>(), console)?;
         Ok(DONE)
     }
 }

@@ -29,7 +29,9 @@ const INSTALLS_MAX: usize = 8;
 const RETURN_MAX: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Installs Docker and Portolan on hosts over ssh, and joins them to the cluster of the context.
+/// Installs hosts over ssh and adds them.
+///
+/// It installs Docker and Portolan, and joins the hosts to the cluster of the context.
 ///
 /// It first checks all hosts, shows its plan, and asks. They become servers until three are alive.
 /// After a failure, or after you have opened a firewall, repeat the command.
@@ -60,7 +62,7 @@ impl Add {
             return console.fail("Name the hosts: portolan node add USER@HOST...");
         }
         if self.args.len() > 1 && self.bind.or(self.advertise).is_some() {
-            return console.fail("-bind and -advertise are for one host. Add one at a time.");
+            return console.fail("--bind and --advertise are for one host. Add one at a time.");
         }
         let destinations = self.args.iter().map(|login| Destination::of_argument(login));
         let destinations = destinations.collect::<Result<Vec<_>>>()?;

@@ -21,7 +21,7 @@ use super::shell::{last_lines, quoted};
 const REPORT_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A host as `node ls -json` prints it.
+/// A host as `node ls --json` prints it.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Member {

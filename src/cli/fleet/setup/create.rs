@@ -122,14 +122,14 @@ impl RemoteCreate {
         let mut plan = Plan::new(&host.login, &host.facts);
         plan.actions.push("keep the cluster that it has already".to_owned());
         if host.facts.has("interrupted-create") {
-            let warning = "its creation was interrupted. \"portolan secure -traffic\" turns the encryption on";
+            let warning = "its creation was interrupted. \"portolan secure --traffic\" turns the encryption on";
             plan.warnings.push(warning.to_owned());
         }
         plan.keep(&host.facts, "datacenter", self.datacenter.as_ref());
         plan.keep(&host.facts, "bind_addr", self.bind);
         plan.keep(&host.facts, "advertise_addr", self.advertise);
         plan.warnings.extend(self.traffic.map(|wanted| {
-            format!("its encryption stays as it is. \"portolan secure -traffic={wanted}\" sets it")
+            format!("its encryption stays as it is. \"portolan secure --traffic={wanted}\" sets it")
         }));
         plan
     }

@@ -48,7 +48,7 @@ impl<'a, 'b> Dialog<'a, 'b> {
             if !matches!(read_line()?.trim().to_lowercase().as_str(), "y" | "yes") {
                 let hint =
                     if risk.is_some() { "does not answer this" } else { "confirms without a" };
-                return refuse(&format!("Nothing has changed. -yes {hint} question."));
+                return refuse(&format!("Nothing has changed. --yes {hint} question."));
             }
         }
         Ok(None)

@@ -9,6 +9,17 @@
 //! configuration, and ssh's shared connections would ask for sudo's password at each step.
 //!
 //! No progress is stored on this machine. A repeated command finds out from the facts what is left to do.
+//!
+//! - If apt is locked, as after a first boot, a step waits for up to 20 minutes.
+//! - After Ctrl-C or a lost connection, the host finishes the step that it has begun, and the next command waits for that step.
+//! - If a power cut has interrupted an installation, the next command completes it.
+//! - If the step "create the cluster" was interrupted, the next command keeps the cluster if it runs. Otherwise it asks, even with
+//!   `--yes`, moves the files to `/var/lib/portolan-old-*`, and starts over.
+//! - If the installation fails on one of several hosts, the others finish theirs, but no host joins.
+//! - If a firewall kept a host from being reached, a repeated `node add` tests again how the other hosts can reach it.
+//! - `node add` refuses a host that was removed or belongs to another cluster, and prints the command that moves its data aside.
+//!
+//! Neither a password for sudo nor the join line appears in the output or in the arguments of a process.
 
 mod add;
 mod address;

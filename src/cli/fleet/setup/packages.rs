@@ -48,7 +48,7 @@ impl Packages {
         let Some(folder) = self.folders.iter().find(|folder| folder.join(name).is_file()) else {
             let folders: Vec<_> = self.folders.iter().map(|path| path.to_string_lossy()).collect();
             bail!(
-                "{name} is not in \"{}\". Run this in the folder of the release, or name that with -packages",
+                "{name} is not in \"{}\". Run this in the folder of the release, or name that with --packages",
                 folders.join("\" or \"")
             );
         };

@@ -31,7 +31,7 @@ pub(super) struct Plan {
     pub(super) actions: Vec<String>,
     pub(super) warnings: Vec<String>,
     pub(super) obstacles: Vec<String>,
-    /// Why the command asks in spite of `-yes`.
+    /// Why the command asks in spite of `--yes`.
     pub(super) risk: Option<&'static str>,
 }
 
@@ -60,7 +60,7 @@ impl Plan {
     pub(super) fn upgrade(&mut self, facts: &Facts) {
         self.check_system(facts, UPGRADE_MIB);
         if facts.get("installed").is_empty() && !facts.has("half-installed") {
-            self.refuse("its Portolan is not from a package. Replace the program, and restart it");
+            self.refuse("its Portolan is not from a package. Replace the binary, and restart it");
         }
     }
 
@@ -100,14 +100,16 @@ impl Plan {
         }
         match facts.get("processor") {
             "x86_64" if !facts.has("x86-64-v2") => self.refuse(
-                "its processor lacks the level x86-64-v2. Give a virtual machine the type \"host\"",
+                "its CPU lacks the level x86-64-v2. Give a virtual machine the type \"host\"",
             ),
             "x86_64" | "aarch64" => {}
-            _ => self.refuse("there are packages only for the processors x86_64 and aarch64"),
+            _ => {
+                self.refuse("there are packages only for the CPU architectures x86_64 and aarch64")
+            }
         }
         if is_older(facts.get("glibc"), GLIBC_MIN) {
             self.refuse(format!(
-                "it lacks glibc {GLIBC_MIN} or later. Use at least Debian 11, Ubuntu 20.04 or RHEL 9"
+                "it lacks glibc {GLIBC_MIN} or later. Use at least Debian 12, Ubuntu 20.04 or RHEL 9"
             ));
         }
         let free_mib = facts.get("free_kib").parse().map_or(u64::MAX, |kib: u64| kib / 1024);
@@ -138,7 +140,7 @@ impl Plan {
         }
         for module in facts.all("lacks_module") {
             let feature = match module {
-                "vxlan" => "networks across hosts",
+                "vxlan" => "overlay networks",
                 "wireguard" => "the encryption between hosts",
                 _ => "the addresses of services",
             };
@@ -205,7 +207,7 @@ mod tests {
         for (without, with, expected) in [
             ("has=systemd", "", "PROBLEM  it does not run systemd"),
             ("manager=apt", "", "PROBLEM  it has neither"),
-            ("has=x86-64-v2", "", "PROBLEM  its processor"),
+            ("has=x86-64-v2", "", "PROBLEM  its CPU"),
             ("", "processor=armv7l", "PROBLEM  there are packages only"),
             ("", "glibc=2.4", "PROBLEM  it lacks glibc"),
             ("", "glibc=", "PROBLEM  it lacks glibc"),

@@ -34,7 +34,9 @@ const LOGIN_MAX: Duration = Duration::from_mins(1);
 /// How long a change of a zone may take to reach its other name servers.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
 
-/// Reboots all hosts or the named ones, over ssh and one at a time.
+/// Reboots hosts one at a time.
+///
+/// It uses ssh. Without HOST, it reboots all hosts.
 ///
 /// It says which services will pause, and asks. Then it drains a host, which hands its primaries over and takes it out of
 /// the zones of "ingress dns". It reboots the host, and waits until all works again. It stops at the first problem.
@@ -133,7 +135,7 @@ impl Turns<'_, '_, '_> {
     async fn plan(&mut self, member: &Member) -> Result<Plan> {
         let name = &member.name;
         let reached = self.logins.reach(member, self.waiter.dialog).await;
-        reached.with_context(|| format!("Name the login of {name} with -login USER@HOST"))?;
+        reached.with_context(|| format!("Name the login of {name} with --login USER@HOST"))?;
 
         let host = self.logins.of(member)?;
         let mut plan = Plan::new(&host.login, &host.facts);

@@ -1,4 +1,4 @@
-//! `cluster upgrade`: gives all hosts the version of this program, one at a time.
+//! `cluster upgrade`: gives all hosts the version of this binary, one at a time.
 
 use std::time::Duration;
 
@@ -21,9 +21,18 @@ use super::rolling::{Waiter, turn};
 /// How long a restarted host runs before the cluster is checked again. Gossip needs this to notice a crash.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Upgrades all hosts to the version of this program, over ssh and one at a time. Containers keep running.
+/// Upgrades hosts one at a time.
+///
+/// It uses ssh, and installs the version of this binary on all hosts. Containers keep running.
 ///
 /// It waits until the cluster can spare each host, and stops at the first problem. Repeat it to continue.
+///
+/// Before and after each host, it waits until all hosts are alive, the upgraded hosts report the new version, all servers
+/// have caught up, and "status" has no more critical problems than at the start. It stops if a host's configuration is
+/// invalid. If a partly upgraded cluster has critical problems, it asks for confirmation even with --yes.
+///
+/// It logs in to a host as "node add" did on this machine. For other hosts, it tries the servers of the context, and then
+/// the host's cluster address with the context's user and port.
 #[derive(Debug, clap::Args)]
 pub struct Upgrade {
     #[command(flatten)]

@@ -21,10 +21,16 @@ use parking_lot::Mutex;
 use super::bar::{Bar, copy};
 use super::client::{Client, interruptible};
 
-/// Writes a volume into a tar archive, with owners, modes, links and extended attributes.
+/// Writes a volume to a tar archive.
+///
+/// The archive keeps owners, modes, links and extended attributes.
 ///
 /// The file "-" is standard output. A name that ends with .gz or .tgz is compressed. The users of the
-/// volume run on unless you pass -stop, and a database may then be unable to use the backup.
+/// volume run on unless you pass --stop, and a database may then be unable to use the backup.
+///
+/// The file gets its name only when it is complete, and then replaces any file with that name. Only its owner can read it. A
+/// command that is killed leaves FILE.ID.partial behind, and services stopped by --stop start again 30 s later. If a backup
+/// to standard output fails, the archive lacks its end, so "volume restore" refuses it.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
@@ -197,10 +203,10 @@ fn write(archive: impl io::BufRead, mut out: Lagging, is_compressed: bool) -> io
 fn warn(packed: &Packed, running: Option<&String>, console: &mut Console<'_>) -> Result<()> {
     let Packed { changed, needs_trust, unlinked, .. } = packed;
     let warnings = [
-        running.map(|name| format!("{name} ran meanwhile, so the files are not of one moment; -stop stops it")),
+        running.map(|name| format!("{name} ran meanwhile, so the files are not of one moment; --stop stops it")),
         (*changed > 0).then(|| format!("{changed} files have changed while they were read")),
         needs_trust.as_ref().map(|path| {
-            format!("{path} is a link that leads outside the volume, or a device, so a restore needs -trust")
+            format!("{path} is a link that leads outside the volume, or a device, so a restore needs --trust")
         }),
         (*unlinked > 0).then(|| format!("there are too many hard links; {unlinked} have become copies")),
     ];

@@ -71,7 +71,7 @@ impl Client {
             (Some(only), None, _) => Ok(only),
             (Some(one), Some(other), _) => {
                 let (one, other) = (shown(&one.host), shown(&other.host));
-                bail!("Both {other} and {one} have a volume {name}; choose with -host")
+                bail!("Both {other} and {one} have a volume {name}; choose with --host")
             }
             (None, _, Some(host)) => bail!("{host} has no volume {name}"),
             (None, _, None) => {

@@ -7,25 +7,29 @@ use bollard::errors::Error::DockerResponseServerError;
 use bollard::query_parameters::RemoveVolumeOptions;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::Console;
+use cli_base::listing::Listing;
 use cli_base::target::Target;
 use engines::Engines as _;
 use fleet_types::volumes::{Kind, Role, Step, Transfer, VolumeChange, VolumeView};
 
 use super::client::Client;
 
-/// Lists the named volumes of all hosts, with their users and with what happens to them.
+/// Lists the named volumes of all hosts.
+///
+/// It shows the services that use each volume, and its state.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ls {
     #[command(flatten)]
     target: Target,
-    /// Print everything as JSON.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     pub(super) args: Vec<String>,
 }
 
-/// Deletes a volume that no service uses, such as the old data after a move.
+/// Deletes an unused volume.
+///
+/// An example is the old data after a move.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rm {
     #[command(flatten)]
@@ -41,9 +45,11 @@ pub(crate) struct Rm {
     pub(super) args: Vec<String>,
 }
 
-/// Lets the users of a volume whose host is gone for good start with an empty one.
+/// Gives up the volume of a lost host.
 ///
-/// If you have a backup, use "volume restore -host HOST -replace" instead.
+/// The host must be gone for good. The services that use the volume start with an empty one.
+///
+/// If you have a backup, use "volume restore --host HOST --replace" instead.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Forget {
     #[command(flatten)]
@@ -59,7 +65,7 @@ pub(crate) struct Forget {
 impl Ls {
     pub(super) async fn run(&self, console: &mut Console<'_>) -> Result<()> {
         let volumes = Client::open(&self.target)?.volumes().await?;
-        if self.json {
+        if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&volumes)?);
         }
         let mut rows = vec![row(["NAME", "HOST", "USERS", "STATE"])];
@@ -113,7 +119,7 @@ pub(crate) fn confirm(question: &str, console: &mut Console<'_>) -> Result<()> {
         std::io::stdin().read_line(&mut answer)?;
     }
     if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-        bail!("Nothing has changed. {question} -yes agrees");
+        bail!("Nothing has changed. {question} --yes agrees");
     }
     Ok(())
 }
@@ -141,7 +147,7 @@ impl Rm {
         let VolumeView { host, role, is_newest, .. } = check().await?;
         if matches!(role, Role::Current | Role::Other) && !self.yes {
             let what =
-                if is_newest { "has the newest data of its copies" } else { "is no old copy" };
+                if is_newest { "has the newest data of its replicas" } else { "is not old data" };
             confirm(&format!("{name} on {} {what}. Delete its data?", shown(&host)), console)?;
             if check().await?.host != host {
                 bail!("{name} has moved meanwhile");

@@ -14,10 +14,12 @@ use fleet_types::{Health, Phase};
 use super::client::Client;
 use super::inventory::confirm;
 
-/// Starts a copy empty, so that it fills from the other copies.
+/// Refills a replica from the other replicas.
+///
+/// The replica starts with an empty volume.
 ///
 /// If its host is gone, it starts on another one. On a host that is up, its present data stays as NAME.old-TIME.
-/// This is for volumes with x-per-copy. It is refused unless another copy works, or with x-primary is the primary.
+/// This is for volumes with x-per-replica. It is refused unless another replica works, or with x-primary is the primary.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Refill {
     #[command(flatten)]
@@ -25,7 +27,7 @@ pub(crate) struct Refill {
     /// Don't ask before setting the data on a host that is up aside.
     #[arg(long)]
     yes: bool,
-    /// A volume of that copy.
+    /// A volume of that replica.
     #[arg(value_name = "VOLUME")]
     pub(super) args: Vec<String>,
 }
@@ -38,7 +40,7 @@ impl Refill {
         let Some(volume) = present.filter(|own| own.is_host_up) else {
             client.change(&VolumeChange::Refill(name.to_owned())).await?;
             return console.print(format_args!(
-                "The copy with {name} starts empty as soon as another host fits."
+                "The replica with {name} starts empty as soon as another host fits."
             ));
         };
 
@@ -48,7 +50,7 @@ impl Refill {
         }
         client.change(&VolumeChange::Replace(name.to_owned())).await?;
         console.print(format_args!(
-            "The copy with {name} stops, and starts empty on {host}. Its data stays there as {name}.old-TIME."
+            "The replica with {name} stops, and starts empty on {host}. Its data stays there as {name}.old-TIME."
         ))
     }
 }
@@ -116,12 +118,12 @@ pub(crate) async fn offer_refills(
             }
             let name = shown(&copy.name);
             let question = format!(
-                "Start {name} empty on another host, so that it fills from the other copies?"
+                "Start {name} empty on another host, so that it fills from the other replicas?"
             );
             if !answer.unwrap_or_else(|| confirm(&question, console).is_ok()) {
                 console.print(format_args!(
                     "{name} waits for its data. \"portolan volume refill {volume}\" starts it empty on another host, \
-                     so that it fills from the other copies."
+                     so that it fills from the other replicas."
                 ))?;
                 continue;
             }

@@ -14,7 +14,9 @@ use super::client::{Client, Interrupted, PAUSE, interruptible};
 /// What must stay free on the new host, in bytes.
 const RESERVE_BYTES: u64 = 100_000_000;
 
-/// Takes volumes to another host: stops their users, copies, verifies, and starts the users there.
+/// Moves volumes to another host.
+///
+/// It stops the services that use them, copies and verifies the data, and starts the services on the new host.
 ///
 /// The servers do this, so it goes on after Ctrl-C. If it fails, the users start on the old host again.
 /// The old data stays there as the volume NAME.old-TIME.
@@ -30,7 +32,9 @@ pub(crate) struct Move {
     pub(super) args: Vec<String>,
 }
 
-/// Gives up the move, the restore or the backup of a volume, and starts its users again.
+/// Cancels a move, restore or backup.
+///
+/// The services that use the volume start again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cancel {
     #[command(flatten)]

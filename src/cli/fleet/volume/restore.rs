@@ -17,10 +17,16 @@ use super::client::Client;
 use super::decompress::decompress;
 use super::relocate::going_on;
 
-/// Fills a volume from a tar archive, which may be compressed with gzip, zstd, xz or bzip2.
+/// Restores a volume from a tar archive.
+///
+/// The archive may be compressed with gzip, zstd, xz or bzip2.
 ///
 /// The file "-" is standard input. The volume changes only when the whole archive has arrived and was
 /// accepted. Data that it had stays as the volume NAME.old-TIME.
+///
+/// The compression is detected from the content, and a gzip file may be padded with zeros. With --folder, an entry outside
+/// that directory is an error. An archive is always refused if a path or hard link leads outside the volume, or if a path
+/// goes through a symbolic link.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
@@ -65,12 +71,12 @@ impl Restore {
         let found = remote.inspect(name, false).await?;
         if found.has_data && !self.replace {
             bail!(
-                "{name} on {place} has data; -replace takes its place, and keeps it under another name"
+                "{name} on {place} has data; --replace takes its place, and keeps it under another name"
             );
         } else if let Some(other) = found.foreign.iter().find(|it| found.running.contains(it)) {
             bail!("{} runs with {name}, and Portolan did not start it; stop it", shown(other));
         } else if self.folder.is_some() && !found.takes_uploads {
-            bail!("The agent of {place} is too old for -folder; upgrade it");
+            bail!("The agent of {place} is too old for --folder; upgrade it");
         } else if length > found.free {
             bail!(
                 "The archive has {}, and {place} has only {} free",
@@ -112,6 +118,6 @@ impl Restore {
 fn warn_of_folder(folder: &str, console: &mut Console<'_>) -> Result<()> {
     console.print_error(format_args!(
         "Warning: all entries of the archive lie in the folder {folder:?}, so the volume has only that \
-         folder. If its content belongs at the top, restore again with -replace -folder {folder:?}."
+         folder. If its content belongs at the top, restore again with --replace --folder {folder:?}."
     ))
 }

@@ -9,10 +9,12 @@ use fleet_types::volumes::VolumeChange;
 use super::client::Client;
 use super::inventory::confirm;
 
-/// Goes on with the data of this copy, although another one may have newer data.
+/// Continues with one replica's data.
 ///
-/// This is for a service with x-per-copy that has no primary, because the host of its newest volume is gone for good.
-/// The application still has to elect the copy. An empty volume stops waiting for a primary.
+/// Another replica may have newer data.
+///
+/// This is for a service with x-per-replica that has no primary, because the host of its newest volume is gone for good.
+/// The application still has to elect the replica. An empty volume stops waiting for a primary.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Trust {
     #[command(flatten)]
@@ -20,7 +22,7 @@ pub(crate) struct Trust {
     /// Don't ask.
     #[arg(long)]
     yes: bool,
-    /// A volume of that copy.
+    /// A volume of that replica.
     #[arg(value_name = "VOLUME")]
     pub(super) args: Vec<String>,
 }
@@ -35,9 +37,11 @@ impl Trust {
         }
 
         let risk = if volume.is_empty {
-            format!("{name} is EMPTY. If its copy is elected, it replaces the data of the others.")
+            format!(
+                "{name} is EMPTY. If its replica is elected, it replaces the data of the others."
+            )
         } else {
-            format!("Writes that {name} lacks are lost as soon as the other copies follow it.")
+            format!("Writes that {name} lacks are lost as soon as the other replicas follow it.")
         };
         console.print_error(risk)?;
         if !self.yes {
@@ -45,6 +49,6 @@ impl Trust {
         }
 
         client.change(&VolumeChange::Trust(volume.name)).await?;
-        console.print(format_args!("The copy with {name} may start and lead. If the application doesn't elect it by itself, do that with its tools."))
+        console.print(format_args!("The replica with {name} may start and lead. If the application doesn't elect it by itself, do that with its tools."))
     }
 }

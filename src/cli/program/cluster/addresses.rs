@@ -37,7 +37,7 @@ pub(super) struct Facts {
 impl Facts {
     /// What this host knows by itself. `find` returns its local address, unless an option names it.
     pub(super) fn new(place: &Place, find: impl FnOnce() -> Result<IpAddr>) -> Result<Self> {
-        // With -no-start, the host may get the address before its agent starts.
+        // With --no-start, the host may get the address before its agent starts.
         if !place.no_start
             && let Some(problem) = place.bind_problem()
         {
@@ -50,12 +50,12 @@ impl Facts {
         if let Some((flag, other)) =
             place.advertise.zip(configured).filter(|(one, other)| one != other)
         {
-            bail!("-advertise is {flag}, but advertise_addr in the configuration is {other}");
+            bail!("--advertise is {flag}, but advertise_addr in the configuration is {other}");
         }
         let chosen = place.advertise.or(configured);
         let local = place.bind.or(chosen.filter(|at| has_address(*at))).map_or_else(find, Ok)?;
         if chosen.is_some_and(|at| at.is_unspecified() || at.is_multicast()) {
-            bail!("-advertise must be an address at which other hosts reach this one");
+            bail!("--advertise must be an address at which other hosts reach this one");
         }
         // A user who binds to one address has not asked for ports on another one.
         let ipv6 = own_ipv6_address().filter(|_| place.bind.is_none() || chosen.is_some());
@@ -76,10 +76,10 @@ impl Facts {
         let facts = Self::new(place, || {
             let only_ipv6 = own_ipv6_address().filter(|_| default_route_address().is_none());
             let found = own_address().or_else(|why| only_ipv6.ok_or(why));
-            found.map_err(|why| anyhow!("{why}. Choose one with -bind=ADDRESS"))
+            found.map_err(|why| anyhow!("{why}. Choose one with --bind=ADDRESS"))
         })?;
         if facts.local.is_unspecified() {
-            bail!("-bind must be an address at which other hosts reach this one");
+            bail!("--bind must be an address at which other hosts reach this one");
         }
         Ok(facts)
     }
@@ -145,7 +145,7 @@ pub(super) fn note_on_first(reach: &Reach, place: &Place) -> Option<String> {
     {
         Some(format!(
             "{public} is a private address, so only hosts of this network can join. Behind NAT, as on AWS, \
-             -advertise=PUBLIC-ADDRESS lets hosts from anywhere join."
+             --advertise=PUBLIC-ADDRESS lets hosts from anywhere join."
         ))
     } else {
         None

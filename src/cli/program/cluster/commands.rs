@@ -20,7 +20,7 @@ use super::survey::{Survey, survey};
 use super::traffic;
 use crate::validate::random_key;
 
-/// Makes this host the first of a new cluster, or a member of an existing one.
+/// Creates, joins, upgrades and reboots a cluster.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Cluster {
     Create(Create),
@@ -30,12 +30,16 @@ pub(crate) enum Cluster {
     Upgrade(Upgrade),
 }
 
-/// Starts a new, secure cluster: on USER@HOST over ssh, or else on this host.
+/// Creates a secure cluster.
+///
+/// It runs on USER@HOST over ssh, or on this host if you name none.
 ///
 /// Over ssh, it checks the host, shows its plan and asks. Then it installs Docker and Portolan there, and makes the
 /// commands of this machine use the cluster. On this host, it prints the command for the other hosts.
 ///
-/// With USER@HOST, -context names the new context. By default that is the datacenter if you give one, or else the host.
+/// With USER@HOST, --context names the new context. By default that is the datacenter if you give one, or else the host.
+///
+/// A restore can be repeated. With --restore and --no-start, start the agent and then run the command a second time.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -64,8 +68,13 @@ pub(crate) struct Create {
     args: Vec<String>,
 }
 
-/// Makes this host a member of the cluster that has printed the join line; `-` reads the line from
-/// standard input, which keeps it out of the shell's history. The first three hosts become servers.
+/// Joins this host to a cluster.
+///
+/// LINE is the join line that the cluster has printed. "-" reads it from standard input, which keeps it out of the shell's
+/// history. The first three hosts become servers.
+///
+/// If the join line is wrong, the command fails immediately and stops the service again. An outbound-only host gets
+/// "outbound_only = true" in the "site" section of cluster.hcl, and no advertise_addr.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Join {
     #[command(flatten)]
@@ -85,7 +94,7 @@ impl Cluster {
         match self {
             Self::Create(create) => create.run(console).await,
             Self::Join(join) if join.place.target.context.is_some() => {
-                bail!("\"cluster join\" changes this host, so it takes no -context")
+                bail!("\"cluster join\" changes this host, so it takes no --context")
             }
             Self::Join(join) => Box::pin(join.run(console)).await,
             Self::Reboot(reboot) => Box::pin(reboot.run(console)).await,
@@ -101,7 +110,7 @@ impl Create {
             return Box::pin(self.over_ssh()?.run(console)).await;
         }
         if self.provisioning != Provisioning::default() || self.place.target.context.is_some() {
-            bail!("-packages, -yes, -dry-run and -context need USER@HOST");
+            bail!("--packages, --yes, --dry-run and --context need USER@HOST");
         }
         if let Some(url) = &self.restore {
             return Box::pin(self.rebuild(url, console)).await;
@@ -127,7 +136,7 @@ impl Create {
             || self.place.target != Target::default()
         {
             bail!(
-                "-restore, -no-start, -config-dir and the HTTP API options work only on the host itself, without USER@HOST"
+                "--restore, --no-start, --config-dir and the HTTP API options work only on the host itself, without USER@HOST"
             );
         }
         Ok(RemoteCreate {
@@ -157,7 +166,7 @@ impl Create {
                     "Nothing is restored yet. Start the agent, and then run this command again:",
                 )?;
                 return console
-                    .print(format_args!("  portolan agent -config-dir={folder}"))
+                    .print(format_args!("  portolan agent --config-dir={folder}"))
                     .map(|()| DONE);
             }
         }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::place::{Place, print_join};
 
-/// Prints the command with which other hosts join this cluster.
+/// Prints the join line for new hosts.
 ///
 /// In a secure cluster, only the line of a server lets a host join without "node approve".
 #[derive(Debug, clap::Args)]
@@ -51,13 +51,13 @@ impl Token {
         }
         if self.place.advertise.is_some() {
             return console.fail(
-                "-advertise is for \"cluster create\" and \"cluster join\"; the line has the addresses of the agent",
+                "--advertise is for \"cluster create\" and \"cluster join\"; the line has the addresses of the agent",
             );
         }
-        // Earlier releases accept -bind, so scripts may pass it. -no-start holds anyway, because nothing is started.
+        // Earlier releases accept --bind, so scripts may pass it. --no-start holds anyway, because nothing is started.
         if self.place.bind.is_some() {
             console.print_error(
-                "-bind has no effect here; the line has the addresses of the agent.",
+                "--bind has no effect here; the line has the addresses of the agent.",
             )?;
         }
         if self.rotate || self.place.target.is_remote()? {

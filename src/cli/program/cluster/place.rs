@@ -90,12 +90,12 @@ impl Place {
         self.config_dir.join("cluster.hcl")
     }
 
-    /// What is wrong with `-bind`. The agent would end at its start.
+    /// What is wrong with `--bind`. The agent would end at its start.
     pub(super) fn bind_problem(&self) -> Option<String> {
         let bind = self.bind.filter(|bind| !bind.is_unspecified() && !has_address(*bind))?;
         Some(format!(
-            "No interface of this host has the address {bind} of -bind. If that is its public address behind NAT, as on \
-             AWS, write -advertise={bind} instead"
+            "No interface of this host has the address {bind} of --bind. If that is its public address behind NAT, as on \
+             AWS, write --advertise={bind} instead"
         ))
     }
 
@@ -125,7 +125,7 @@ impl Place {
     /// service.
     pub(super) fn must_be_free(&self) -> Result<()> {
         if !self.no_start && !Path::new("/run/systemd/system").exists() {
-            bail!("This host does not run systemd. Use -no-start, and start the agent yourself");
+            bail!("This host does not run systemd. Use --no-start, and start the agent yourself");
         }
         let file = self.file();
         let Config { data_dir: data, server, .. } = self.load()?;
@@ -264,7 +264,7 @@ impl Place {
 
         let (file, folder) = (self.file(), self.config_dir.display());
         console.print(format_args!("Wrote {}. Start the agent:", file.display()))?;
-        console.print(format_args!("  portolan agent -config-dir={folder}"))?;
+        console.print(format_args!("  portolan agent --config-dir={folder}"))?;
         print_join(console, token)
     }
 }

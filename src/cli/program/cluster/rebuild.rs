@@ -1,4 +1,4 @@
-//! `cluster create -restore`: gives the only host of a new cluster all that a lost cluster has backed up.
+//! `cluster create --restore`: gives the only host of a new cluster all that a lost cluster has backed up.
 //!
 //! The command can be repeated. The cluster's state is restored only while the new cluster has no projects and no target.
 
@@ -64,7 +64,7 @@ impl ClusterBackup {
         read_password(password_file, console)?.trim().clone_into(&mut target.password);
         if target.password.is_empty() {
             bail!(
-                "The password of the backups is needed: in -password-file, in RESTIC_PASSWORD, or on standard input"
+                "The password of the backups is needed: in --password-file, in RESTIC_PASSWORD, or on standard input"
             );
         }
         let folder = std::env::temp_dir().join(format!("portolan-{}", uuid::Uuid::new_v4()));
@@ -98,7 +98,7 @@ impl ClusterBackup {
     ) -> Result<u8> {
         if api.get_json::<Vec<Value>>("agent/members", &[]).await?.len() > 1 {
             bail!(
-                "This host is in a cluster with others. There, \"portolan node rm -restore\" brings services back"
+                "This host is in a cluster with others. There, \"portolan node rm --restore\" brings services back"
             );
         }
         if ask::<Option<String>>(api, &BackupCommand::ShowTarget).await?.is_none() {
@@ -114,7 +114,7 @@ impl ClusterBackup {
         }
         if ask::<bool>(api, &BackupCommand::IsDrill).await? != is_drill {
             bail!(
-                "This host was restored {} -drill, and stays so",
+                "This host was restored {} --drill, and stays so",
                 if is_drill { "without" } else { "with" }
             );
         }
@@ -213,7 +213,7 @@ fn choose_history(
         .trim()
         .parse()
         .ok()
-        .context("the histories have diverged; choose one with -history=NUMBER")?;
+        .context("the histories have diverged; choose one with --history=NUMBER")?;
     choose_history(all, WantedHistory::Number(number), console)
 }
 

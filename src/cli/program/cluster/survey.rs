@@ -49,7 +49,7 @@ pub(super) async fn survey(
         bail!("The join line is of this host itself, {}", token.address);
     }
     if is_outbound_only && facts.chosen.is_some() {
-        bail!("A host with -outbound-only has no address for -advertise or advertise_addr");
+        bail!("A host with --outbound-only has no address for --advertise or advertise_addr");
     }
     let config = place.load()?;
     let name = config.node_name;
@@ -78,7 +78,7 @@ pub(super) async fn survey(
         && !facts.is_blocked(seen)
     {
         bail!(
-            "The NAT gives this host the address {seen}, and not {chosen}. Leave -advertise and advertise_addr out"
+            "The NAT gives this host the address {seen}, and not {chosen}. Leave --advertise and advertise_addr out"
         );
     }
     facts.site = find_site(&newcomer, &first.others, &name).await;
@@ -193,7 +193,7 @@ fn explain(facts: &Facts, reach: &Reach, token: &ClusterToken, member: &str) -> 
     } else if !reach.is_outbound_only() && facts.is_blocked(public) {
         notes.push(format!(
             "{member} can't connect to this host at {public}. Open {PORTS} in the firewall, and in the NAT if \
-             there is one. Or repeat this command with -outbound-only."
+             there is one. Or repeat this command with --outbound-only."
         ));
     } else if public != reach.local && !has_address(public) {
         notes.push(behind_nat(public));
@@ -201,7 +201,7 @@ fn explain(facts: &Facts, reach: &Reach, token: &ClusterToken, member: &str) -> 
     if !token.needs_wireguard && (reach.is_outbound_only() || !reach.has_ipv4()) {
         let cause = if reach.is_outbound_only() { "behind this NAT" } else { "over IPv6" };
         notes.push(format!(
-            "Other hosts reach containers {cause} only through WireGuard. Run \"portolan secure -traffic\" on a server."
+            "Other hosts reach containers {cause} only through WireGuard. Run \"portolan secure --traffic\" on a server."
         ));
     }
     notes

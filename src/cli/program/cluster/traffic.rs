@@ -11,17 +11,17 @@ use super::place::Place;
 const NO_WIREGUARD: &str = "the kernel of this host has no WireGuard";
 const OTHER_KERNEL: &str = "Use Linux 5.6 or later with the module wireguard";
 
-/// Refuses an explicit `-traffic` that can't be honoured, before anything is written.
+/// Refuses an explicit `--traffic` that can't be honoured, before anything is written.
 pub(super) fn check_choice(choice: Option<bool>, place: &Place) -> Result<()> {
     match choice {
         Some(true) if place.no_start => {
             bail!(
-                "-traffic needs a running agent. Run \"portolan secure -traffic\" after its start"
+                "--traffic needs a running agent. Run \"portolan secure --traffic\" after its start"
             )
         }
         Some(true) if !has_wireguard() => {
             bail!(
-                "The traffic can't be encrypted: {NO_WIREGUARD}. {OTHER_KERNEL}, or leave -traffic out"
+                "The traffic can't be encrypted: {NO_WIREGUARD}. {OTHER_KERNEL}, or leave --traffic out"
             )
         }
         _ => Ok(()),
@@ -37,12 +37,12 @@ pub(super) async fn begin(
     let why_not = if !has_wireguard() {
         NO_WIREGUARD
     } else if choice == Some(false) {
-        "\"portolan secure -traffic\" changes that"
+        "\"portolan secure --traffic\" changes that"
     } else if place.no_start {
-        "run \"portolan secure -traffic\" when the agent has started"
+        "run \"portolan secure --traffic\" when the agent has started"
     } else {
         let encrypted = encrypt_traffic(&place.target.open_local()?).await;
-        encrypted.context("The cluster runs, but \"portolan secure -traffic\" has failed")?;
+        encrypted.context("The cluster runs, but \"portolan secure --traffic\" has failed")?;
         console
             .print("The traffic between hosts is encrypted with WireGuard, on UDP port 4790.")?;
         return Ok(true);
@@ -62,7 +62,7 @@ pub(super) fn check_before_join(place: &Place) -> Result<()> {
     if lacks_wireguard(place)? {
         bail!(
             "This host can't join: the cluster encrypts its traffic, and {NO_WIREGUARD}. {OTHER_KERNEL}. \
-             Or run \"portolan secure -traffic=false\" on a server, and use the new join line"
+             Or run \"portolan secure --traffic=false\" on a server, and use the new join line"
         );
     }
     Ok(())
@@ -75,7 +75,7 @@ pub(super) async fn check_after_join(place: &Place, api: &Api) -> Result<()> {
     {
         bail!(
             "No container can use the networks here: the cluster encrypts its traffic, and {NO_WIREGUARD}. \
-             {OTHER_KERNEL}. Or run \"portolan node rm\" or \"portolan secure -traffic=false\" on a server"
+             {OTHER_KERNEL}. Or run \"portolan node rm\" or \"portolan secure --traffic=false\" on a server"
         );
     }
     Ok(())

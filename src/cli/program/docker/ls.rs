@@ -4,12 +4,14 @@ use anyhow::Result;
 use base::model::host_port;
 use cli_base::columns::{row, table};
 use cli_base::console::{Console, DONE};
+use cli_base::listing::{Listing, print_json};
 use config::{ContainerNaming, host_name};
 use docker::{Listed, Options, list_ports};
+use serde_json::{Value, json};
 
 use super::networks::{PluginProxy, RemoveNetworks};
 
-/// Shows how the containers of this host become services.
+/// Shows which containers are registered as services.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Docker {
     Ls(Ls),
@@ -18,14 +20,19 @@ pub(crate) enum Docker {
     RemoveNetworks(RemoveNetworks),
 }
 
-/// Lists the ports of all running containers, with the service that each is registered as, or why
-/// it is none. Asks the Docker Engine and not the agent, so it also shows what would be registered
-/// before docker.register is switched on.
+/// Lists this host's containers and their services.
+///
+/// It shows each port of each running container, with the service that it is registered as, or the reason why it is not. It
+/// asks the local Docker Engine and not the agent, so it also works before docker.register is switched on.
+///
+/// "ps" is short for this command. "compose ps" lists the containers of a project on all hosts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ls {
     /// Show the names for this value of docker.naming: compose or registrator.
     #[arg(long, value_name = "naming", default_value = "compose")]
     naming: String,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
@@ -42,7 +49,7 @@ impl Docker {
 
 impl Ls {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let Self { naming, args } = self;
+        let Self { naming, listing, args } = self;
         if !args.is_empty() {
             return console.wrong_number_of_arguments(0, args.len());
         }
@@ -53,10 +60,28 @@ impl Ls {
         let host_name = host_name().unwrap_or_default();
         let options = Options { naming, host_name, address: "127.0.0.1".to_owned() };
         match list_ports(&options).await {
+            Ok(listed) if listing.is_json() => {
+                print_json(&listed.iter().map(object).collect::<Vec<_>>(), console).map(|()| DONE)
+            }
             Ok(listed) => console.print(table(&rows(&listed))).map(|()| DONE),
             Err(why) => console.fail(format_args!("Error asking the Docker Engine: {why}")),
         }
     }
+}
+
+/// A port in JSON. It has either a service, or the reason why it is not registered.
+fn object(Listed { container, port, service, checks }: &Listed) -> Value {
+    let registered = service.as_ref().ok().map(|service| {
+        json!({
+            "ID": service.id,
+            "Name": service.name,
+            "Address": service.address,
+            "Port": service.port,
+            "Tags": service.tags,
+            "Checks": checks.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(),
+        })
+    });
+    json!({"Container": container, "Port": port, "Service": registered, "Reason": service.as_ref().err()})
 }
 
 fn rows(listed: &[Listed]) -> Vec<Vec<String>> {

@@ -4,8 +4,9 @@ use anyhow::Result;
 use cli_base::console::{Console, DONE};
 use docker::Removal;
 
-/// Removes the networks of the cluster from this host, whose agent must be stopped. Their containers
-/// go on running in bridges of the same names. Other hosts keep the networks.
+/// Removes the overlay networks from this host.
+///
+/// The agent must be stopped. The containers keep running in bridges of the same names, and other hosts keep the networks.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RemoveNetworks {
     /// Keep the networks that containers use.

@@ -13,14 +13,18 @@ use crate::etcd_import::Import;
 /// The exit code of a Go program whose command line is wrong.
 const WRONG_FLAG: u8 = 2;
 
-/// Runs a server in place of etcd, or imports or saves a snapshot.
+/// Runs a replacement for etcd.
+///
+/// It also imports and saves snapshots of etcd.
 ///
 /// Without a subcommand it takes etcd's flags, ETCD_* variables and configuration file, and uses only the
-/// ports that they name. So does this program under the name etcd. "etcd --help" lists the flags.
+/// ports that they name. So does this binary under the name etcd. "etcd --help" lists the flags.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Etcd {
     Import(Box<Import>),
-    /// Writes the file of "etcdctl snapshot save" from the data folder of a stopped member.
+    /// Saves a snapshot of a stopped member.
+    ///
+    /// It reads the data directory, and writes the same file as "etcdctl snapshot save".
     ///
     /// The folder stays as it is. The file has every write of the v3 API that this member has received, and
     /// another member may have later ones. The command needs room for a copy of the folder beside the file.

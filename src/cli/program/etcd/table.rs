@@ -6,6 +6,7 @@ use Treatment::{Honoured, Needless, Refused};
 pub(super) const USAGE: &str = "Usage: portolan etcd [flags]
        portolan etcd --config-file FILE
        portolan etcd import FILE
+       portolan etcd snapshot DATA_DIR FILE
        portolan etcd --help";
 
 /// A flag. `experimental-` may stand before its name, because etcd 3.6 has dropped that from many.
@@ -287,13 +288,16 @@ fn rows(treatment: Treatment) -> impl Iterator<Item = (Vec<String>, &'static str
     groups.map(move |group| (group.iter().map(spelling).collect(), group[0].about))
 }
 
+const ABOUT: &str = r#"Runs a replacement for etcd. ETCD_DATA_DIR is the same as --data-dir, and so on.
+
+As in etcd, you can't set both a flag and its variable, and a configuration file replaces all flags and variables. The
+file can't use YAML aliases. These are the flags of etcd 3.4 to 3.7 with their defaults, and each may begin with
+"experimental-". A refused flag stops the start unless it is turned off. A needless flag is accepted, and the log says
+that it has no effect. SIGTERM and SIGINT stop the member. Renewed certificates take effect without a signal."#;
+
 /// The text of `--help`.
 pub(super) fn help() -> String {
-    let mut lines = vec![
-        USAGE.to_owned(),
-        "\nRuns a server in place of etcd. ETCD_DATA_DIR is the same as --data-dir, and so on."
-            .to_owned(),
-    ];
+    let mut lines = vec![USAGE.to_owned(), format!("\n{ABOUT}")];
     for (treatment, title) in SECTIONS {
         lines.push(format!("\n{title} flags:"));
         lines.extend(

@@ -8,6 +8,23 @@ pub(super) const USAGE: &str = "Usage: portolan zookeeper [-Dzookeeper.KEY=VALUE
        portolan zookeeper import [OPTIONS] HOST:PORT
        portolan zookeeper snapshot DATA_DIR FILE";
 
+const ABOUT: &str = r#"Runs a replacement for ZooKeeper.
+
+A file without server.N lines starts a standalone server. A line has the form
+server.N=HOST:PORT:PORT[:observer][;[HOST:]CLIENT_PORT]. SIGTERM hands over leadership and exits with code 0. An invalid
+configuration exits with code 2.
+
+You can also pass any key as -Dzookeeper.KEY=VALUE. Keys that begin with jute., znode., readonlymode. or java. need no
+"zookeeper." prefix. The file overrides the command line, which overrides these variables: Java's own, JAVA_OPTS, those
+of Kafka's scripts such as KAFKA_OPTS and EXTRA_ARGS, SERVER_JVMFLAGS and JVMFLAGS. Flags for the JVM itself, the class
+path and the main class are skipped, and scripts such as java.env are not run. An unknown key or variable has no effect,
+and is logged.
+
+Without a file, the server reads the variables of one of these images, and uses that image's directories and ports as defaults:
+  official   ZOO_MY_ID, ZOO_SERVERS                                  server.1=zoo1:2888:3888;2181 server.2=...
+  Bitnami    ZOO_SERVER_ID, ALLOW_ANONYMOUS_LOGIN, ZOO_ENABLE_AUTH   zoo1:2888:3888,zoo2:2888:3888
+  Confluent  ZOOKEEPER_CLIENT_PORT                                   zoo1:2888:3888;zoo2:2888:3888"#;
+
 /// What a key does here.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Treatment {
@@ -77,7 +94,7 @@ const ROWS: &[Row] = &[
     row(Honoured, "enforce.auth.enabled", "false", "Serves only clients that have authenticated."),
     row(Honoured, "enforce.auth.schemes", "", "The schemes that count for that."),
     row(Honoured, "skipACL", "no", "With `yes`, no ACL is checked."),
-    row(Honoured, "sslQuorum", "false", "Uses TLS between servers. Each key `ssl.NAME` has a twin `ssl.quorum.NAME` for that."),
+    row(Honoured, "sslQuorum", "false", "Uses TLS between servers. Each key `ssl.NAME` has a counterpart `ssl.quorum.NAME` for that."),
     row(Honoured, "ssl.keyStore.location ssl.keyStore.password ssl.keyStore.passwordPath ssl.keyStore.type", "", "The server's certificate and key, as JKS, PKCS12 or PEM."),
     row(Honoured, "ssl.trustStore.location ssl.trustStore.password ssl.trustStore.passwordPath ssl.trustStore.type", "", "The trusted certificates."),
     row(Honoured, "ssl.clientAuth", "need", "Whether the side that connects shows a certificate: `need`, `want` or `none`."),
@@ -195,9 +212,7 @@ fn rows(treatment: Treatment) -> impl Iterator<Item = &'static Row> {
 
 /// The text of `--help`.
 pub(super) fn help() -> String {
-    let mut lines = vec![format!(
-        "{USAGE}\n\nRuns a server in place of ZooKeeper. Flags also come from JVMFLAGS, KAFKA_OPTS and similar variables."
-    )];
+    let mut lines = vec![format!("{USAGE}\n\n{ABOUT}")];
     for (treatment, title) in SECTIONS {
         lines.push(format!("\n{title}:"));
         lines.extend(

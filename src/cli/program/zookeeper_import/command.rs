@@ -19,13 +19,17 @@ const ROUTE: &str = "internal/zookeeper/tree";
 /// How many of the ephemeral nodes are named.
 const LISTED_MAX: usize = 10;
 
-/// Runs a server in place of ZooKeeper, or imports or saves a tree.
+/// Runs a replacement for ZooKeeper.
+///
+/// It also imports and saves the tree of ZooKeeper.
 ///
 /// "portolan zookeeper zoo.cfg" runs the server. It reads that file and myid, and uses only the ports that they name.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ZooKeeper {
     Import(Box<Import>),
-    /// Writes a backup of the tree from the data folder of a stopped server.
+    /// Saves the tree of a stopped server.
+    ///
+    /// It reads the server's data directory.
     ///
     /// The folder stays as it is. The file has every write that this server has received, and another server
     /// may have later ones. The command needs room for a copy of the folder beside the file.
@@ -40,13 +44,15 @@ pub(crate) enum ZooKeeper {
     },
 }
 
-/// Copies the tree of a running ZooKeeper, with its ACLs, versions, quotas and the counters of sequential nodes.
+/// Imports the tree of a running ZooKeeper.
+///
+/// It keeps the ACLs, versions, quotas and the counters of sequential nodes.
 ///
 /// The cluster gets all of it or nothing. Stop the clients that write first: the import fails if the tree changes
 /// meanwhile. Sessions and ephemeral nodes are not copied.
 ///
 /// This command needs the admin socket of a server: run it there with sudo, or with a context. For a server
-/// that reads zoo.cfg, use -http-addr=unix://DATADIR/portolan/admin.sock.
+/// that reads zoo.cfg, use --http-addr=unix://DATADIR/portolan/admin.sock.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
     #[command(flatten)]
@@ -129,7 +135,7 @@ impl Import {
 async fn check_target(api: &Api) -> Result<()> {
     let answer = api.send(Method::PUT, ROUTE, &[], Vec::new()).await.context(
         "Nothing was imported (a server that reads zoo.cfg needs \
-         -http-addr=unix://DATA_DIR/portolan/admin.sock)",
+         --http-addr=unix://DATA_DIR/portolan/admin.sock)",
     )?;
     ensure!(
         !answer.is_unknown_path(),
