@@ -170,10 +170,13 @@ impl Entry<'_> {
 
     fn check_yes(&self) -> Option<String> {
         let help = self.help().to_lowercase();
-        let asks = self.flag("yes").is_some() || QUESTIONS.iter().any(|words| help.contains(words));
+        if self.flag("yes").is_none() {
+            let asks = QUESTIONS.iter().any(|words| help.contains(words));
+            return asks.then(|| "asks, but lacks --yes".to_owned());
+        }
+
         let takes = |flag: &&str| self.takes(&format!("{} {flag}", self.arguments()), "yes");
-        (asks && !["-y", "--yes"].iter().all(takes))
-            .then(|| "asks, but lacks -y or --yes".to_owned())
+        (!["-y", "--yes"].iter().all(takes)).then(|| "doesn't take -y and --yes".to_owned())
     }
 
     fn check_list_spellings(&self) -> Option<String> {

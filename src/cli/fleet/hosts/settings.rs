@@ -52,7 +52,7 @@ pub(crate) struct Capacity {
     args: Vec<String>,
 }
 
-/// Moves all replicas off a host.
+/// Moves the replicas off a host.
 ///
 /// The host gets no new containers of Compose projects until "node activate".
 ///
