@@ -1,6 +1,6 @@
-# MinIO with erasure coding. Each copy serves all objects, so there is no primary. Clients use http://s3:9000. See docs/databases.md.
+# MinIO with erasure coding. Each replica serves all objects, so there is no primary. Clients use http://s3:9000. See docs/databases.md.
 #
-# This file only shows x-per-copy. Its build of MinIO is old and gets no fixes, and it has no backup: keep no real data in it.
+# This file only shows x-per-replica. Its build of MinIO is old and gets no fixes, and it has no backup: keep no real data in it.
 services:
   s3:
     build: .
@@ -18,4 +18,4 @@ services:
       retries: 12
       start_period: 10m
 volumes:
-  data: {x-per-copy: true}
+  data: {x-per-replica: true}

@@ -36,4 +36,4 @@ configs:
   copy.sh: {file: copy.sh}
   patroni.yml: {file: patroni.yml}
 volumes:
-  data: {x-per-copy: true}
+  data: {x-per-replica: true}

@@ -7,10 +7,10 @@ services:
     command: bash /copy.sh start
     configs: [copy.sh]
     volumes: ["data:/data"]
-    dns: 127.0.0.1 # No outside server is asked for the name of a lost copy. Sentinel elects nobody while lookups are slow.
+    dns: 127.0.0.1 # No outside server is asked for the name of a lost replica. Sentinel elects nobody while lookups are slow.
     environment:
       REDISCLI_AUTH: ${PASSWORD:?set it with portolan secret}
-      REPLICATION_PASSWORD: ${REPLICATION_PASSWORD:-$PASSWORD} # The copies log in to each other with this one.
+      REPLICATION_PASSWORD: ${REPLICATION_PASSWORD:-$PASSWORD} # The replicas log in to each other with this one.
       MAXMEMORY: 1gb # Beyond that, writes are refused.
     healthcheck:
       test: [CMD, bash, /copy.sh, is-healthy]
@@ -23,4 +23,4 @@ services:
 configs:
   copy.sh: {file: copy.sh}
 volumes:
-  data: {x-per-copy: true}
+  data: {x-per-replica: true}

@@ -48,6 +48,7 @@ fn no_routine_costs_a_row_and_the_database_needs_no_agent() {
     let story = Story { server, worker, app: Project::new(server, "app", SINGLE) };
 
     story.one_volume_becomes_two();
+    story.rename_the_key();
     story.test_a_backup();
     story.stop_the_agents();
     story.a_former_primary_returns();
@@ -90,10 +91,24 @@ impl Story<'_> {
         self.app.fails("portolan node rm h2", &["may be only in app_data-1"]);
     }
 
+    /// `COPIES` has the former name of `x-per-replica`.
+    fn rename_the_key(&self) {
+        let ids = || {
+            let first = self.worker.run("docker ps -qf name=app-db-1").stdout;
+            [first, self.server.run("docker ps -qf name=app-db-2").stdout]
+        };
+        let before = ids();
+        assert!(before.iter().all(|id| !id.is_empty()), "{before:?}");
+
+        self.app.write("compose.yaml", &COPIES.replace("x-per-copy", "x-per-replica"));
+        self.app.shell("compose up -d --wait");
+        assert_eq!(ids(), before);
+    }
+
     fn test_a_backup(&self) {
         let tested =
             self.app.shell("portolan backup now; portolan backup test db; portolan backup ls");
-        assert!(tested.contains("one copy keeps running") && tested.contains("only started"));
+        assert!(tested.contains("one replica keeps running") && tested.contains("only started"));
     }
 
     fn stop_the_agents(&self) {

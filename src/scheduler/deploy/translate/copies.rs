@@ -1,4 +1,7 @@
-//! Copies that have their own volumes and names: `x-per-copy`, and `{{.Task.Slot}}` in the name of a volume.
+//! Replicas that have their own volumes and names: `x-per-replica`, and `{{.Task.Slot}}` in the name of a volume.
+//!
+//! `x-per-copy` is the former name of `x-per-replica`. Neither name is part of the deployment, so changing one to the other
+//! replaces no container. A volume may have both, because the command line of 0.6.0 and earlier ignores the new name.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +13,9 @@ use serde_json::Value;
 use super::deploy::text;
 use super::draft::{Draft, Result};
 
-const KEY: &str = "x-per-copy";
+const KEY: &str = "x-per-replica";
+const FORMER_KEY: &str = "x-per-copy";
+const NAMES: [&str; 2] = [KEY, FORMER_KEY];
 /// Maximum length of a service's name that leaves room for a number in a host name, in bytes.
 const HOSTNAME_STEM_MAX: usize = 58;
 /// Words in the names of images whose programs damage their files, or don't start, if two processes have them.
@@ -22,14 +27,18 @@ impl Draft<'_> {
     /// The pattern of a volume, if each copy has its own. `name` is its full name.
     pub(super) fn copy_pattern(&self, key: &str, name: &str) -> Result<Option<VolumePattern>> {
         let Some(volume) = self.project.volumes.get(key) else { return Ok(None) };
-        let refuse = |why: &str| self.refuse_top(&format!("volumes.{key}.{KEY}"), why);
-        let is_marked = is_marked(volume).ok_or_else(|| refuse("it must be true or false"))?;
+        // An error points to the line of the name that the file has.
+        let written = if volume.extensions.contains_key(KEY) { KEY } else { FORMER_KEY };
+        let refuse = |why: &str| self.refuse_top(&format!("volumes.{key}.{written}"), why);
+        let is_marked = is_marked(volume).map_err(refuse)?;
         let is_misspelt = |other: &&String| {
-            *other != KEY && other.to_lowercase().replace(['-', '_'], "") == "xpercopy"
+            let plain = other.to_lowercase().replace(['-', '_'], "");
+            !NAMES.contains(&other.as_str())
+                && matches!(plain.as_str(), "xperreplica" | "xperreplicas" | "xpercopy")
         };
         if let Some(other) = volume.extensions.keys().find(is_misspelt) {
             return Err(
-                self.refuse_top(&format!("volumes.{key}.{other}"), "did you mean x-per-copy?")
+                self.refuse_top(&format!("volumes.{key}.{other}"), "did you mean x-per-replica?")
             );
         }
         let pattern = pattern(name, is_marked, &self.project.name, self.name);
@@ -39,11 +48,11 @@ impl Draft<'_> {
         let obstacles = [
             (
                 is_marked && pattern.as_ref().is_some_and(is_taken),
-                "another volume has the name that a copy's would get",
+                "another volume has the name that a replica's volume would get",
             ),
             (self.record.is_global, "a global service has a volume on each host without it"),
-            (self.extension("x-cron").is_some(), "the runs of x-cron are no copies"),
-            (volume.driver_opts.contains_key("device"), "all copies would get the same device"),
+            (self.extension("x-cron").is_some(), "the runs of x-cron are not replicas"),
+            (volume.driver_opts.contains_key("device"), "all replicas would get the same device"),
             (
                 pattern.is_none(),
                 "the volume's name may only have placeholders that are the same on all hosts",
@@ -62,10 +71,11 @@ impl Draft<'_> {
 
     /// Gives each copy of a replicating service its name. This needs the request, the networks and the mounts.
     pub(super) fn add_copy_names(&mut self) -> Result {
-        if let Some((key, _)) = self.extension(KEY) {
-            return Err(
-                self.refuse(&key, "x-per-copy belongs to a volume in the file's own key volumes")
-            );
+        if let Some((key, _)) = self.extension(KEY).or_else(|| self.extension(FORMER_KEY)) {
+            return Err(self.refuse(
+                &key,
+                "x-per-replica belongs to a volume under the top-level key volumes",
+            ));
         } else if self.context.is_fleet_old && self.record.is_replicating() {
             let why =
                 "x-primary and x-store need a later release on all hosts; finish the upgrade first";
@@ -80,7 +90,7 @@ impl Draft<'_> {
             self.others().iter().find(|(other, _)| pattern.number(other).is_some())
         {
             let why = format!(
-                "one of its copies would have the name of the service {other}; rename that"
+                "one of its replicas would have the name of the service {other}; rename that"
             );
             return Err(self.refuse("", &why));
         }
@@ -124,8 +134,8 @@ impl Draft<'_> {
             && let Some(mount) = self.service.volumes.iter().find(is_shared)
         {
             let what = format!(
-                "its {} copies share the data in {}, which can destroy a database; a named volume with \
-                 \"x-per-copy: true\" gives each copy its own",
+                "its {} replicas share the data in {}, which can destroy a database; a named volume with \
+                 \"x-per-replica: true\" gives each replica its own",
                 record.replicas, mount.target
             );
             self.warn("volumes", &what);
@@ -144,7 +154,7 @@ pub fn own_volumes<'a>(
         for volume in volumes.filter(|volume| !volume.external) {
             patterns.extend(pattern(
                 &volume.name,
-                is_marked(volume) == Some(true),
+                is_marked(volume) == Ok(true),
                 &files.name,
                 name,
             ));
@@ -152,16 +162,21 @@ pub fn own_volumes<'a>(
     }
     let of_copies =
         known.filter(|name| patterns.iter().any(|pattern| pattern.number(name).is_some()));
-    let shared = files
-        .volumes
-        .values()
-        .filter(|volume| !volume.external && is_marked(volume) == Some(false));
+    let shared =
+        files.volumes.values().filter(|volume| !volume.external && is_marked(volume) == Ok(false));
     shared.map(|volume| volume.name.clone()).chain(of_copies.cloned()).collect()
 }
 
-/// `None` if the value is no truth value.
-fn is_marked(volume: &compose::Volume) -> Option<bool> {
-    volume.extensions.get(KEY).map_or(Some(false), |value| parse_bool(&text(value)))
+/// Whether the volume has `x-per-replica: true` under either name. The error says what is wrong with the values.
+fn is_marked(volume: &compose::Volume) -> std::result::Result<bool, &'static str> {
+    let read = |name: &str| volume.extensions.get(name).map(|value| parse_bool(&text(value)));
+    match (read(KEY), read(FORMER_KEY)) {
+        (Some(None), _) | (_, Some(None)) => Err("it must be true or false"),
+        (Some(new), Some(former)) if new != former => Err(
+            "x-per-replica and its former name x-per-copy have different values; remove x-per-copy",
+        ),
+        (new, former) => Ok(new.or(former) == Some(Some(true))),
+    }
 }
 
 fn pattern(name: &str, is_marked: bool, project: &str, service: &str) -> Option<VolumePattern> {

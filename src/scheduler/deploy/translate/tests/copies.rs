@@ -6,15 +6,15 @@ use super::folder::{Folder, at_home};
 use crate::translate::{Context, own_volumes};
 
 const MOUNT: &str = "volumes: ['data:/d'], scale: 2";
-const MARKED: &str = "volumes: {data: {x-per-copy: true}}";
+const MARKED: &str = "volumes: {data: {x-per-replica: true}}";
 
 #[test]
 fn each_copy_gets_its_volume_and_its_name() {
     for (volume, second) in [
-        ("x-per-copy: true", "p_data-2"),
-        ("x-per-copy: 'true', name: own", "own-2"),
+        ("x-per-replica: true", "p_data-2"),
+        ("x-per-replica: 'true', name: own", "own-2"),
         ("name: '{{ .Task.Slot }}x'", "2x"),
-        ("name: '{{.Service.Name}}.{{.Task.Slot}}', x-per-copy: true", "p_a.2"),
+        ("name: '{{.Service.Name}}.{{.Task.Slot}}', x-per-replica: true", "p_a.2"),
     ] {
         let folder = Folder::new();
         let rest = format!("volumes: {{data: {{{volume}}}}}");
@@ -31,15 +31,52 @@ fn each_copy_gets_its_volume_and_its_name() {
 }
 
 #[test]
+fn both_names_of_the_key_give_the_same_deployment() {
+    let folder = Folder::new();
+    let expected = folder.translate(MOUNT, MARKED, &at_home()).unwrap().deployment;
+    assert!(expected.services["a"].service.has_copy_volumes());
+
+    for volume in ["x-per-copy: true", "x-per-copy: 'true', x-per-replica: true"] {
+        let rest = format!("volumes: {{data: {{{volume}}}}}");
+        let translated = folder.translate(MOUNT, &rest, &at_home()).unwrap();
+        assert_eq!(translated.deployment, expected, "{volume}");
+        assert!(translated.warnings.is_empty(), "{volume}");
+
+        let known = ["p_data-2", "p_data"].map(str::to_owned);
+        let deleted = own_volumes(&folder.load(MOUNT, &rest), known.iter());
+        assert_eq!(known.map(|name| deleted.contains(&name)), [true, false], "{volume}");
+    }
+}
+
+/// With other words in this reason, the first `up` after an upgrade would count as a change of the service.
+#[test]
+fn a_stored_reason_keeps_its_former_words() {
+    let rest = "volumes: {data: {name: 'd{{.Node.ID}}'}}";
+    let translated = Folder::new().translate(MOUNT, rest, &at_home()).unwrap();
+    let stays = &translated.deployment.services["a"].service.placement.stays;
+    assert_eq!(stays.as_deref(), Some("each copy has its own volume data"));
+}
+
+#[test]
 fn what_cant_be_honoured_is_refused() {
     for (keys, rest, expected) in [
-        (MOUNT, "volumes: {data: {x-per-copy: often}}", "true or false"),
-        (MOUNT, "volumes: {data: {x-per-copy: true, name: '{{.Node.ID}}'}}", "all hosts"),
-        (MOUNT, "volumes: {data: {x-per-copy: true, driver_opts: {device: ':/a'}}}", "same device"),
+        (MOUNT, "volumes: {data: {x-per-replica: often}}", "true or false"),
+        (MOUNT, "volumes: {data: {x-per-replica: true, name: '{{.Node.ID}}'}}", "all hosts"),
+        (
+            MOUNT,
+            "volumes: {data: {x-per-replica: true, driver_opts: {device: ':/a'}}}",
+            "same device",
+        ),
         ("volumes: ['data:/d'], deploy: {mode: global}", MARKED, "global"),
-        (MOUNT, "volumes: {data: {x-percopy: true}}", "did you mean"),
+        (MOUNT, "volumes: {data: {x-percopy: true}}", "did you mean x-per-replica?"),
+        (MOUNT, "volumes: {data: {x-per_replica: true}}", "did you mean x-per-replica?"),
+        (MOUNT, "volumes: {data: {x-per-copy: often}}", "true or false"),
+        (MOUNT, "volumes: {data: {x-per-replica: true, x-per-copy: often}}", "true or false"),
+        (MOUNT, "volumes: {data: {x-per-replica: true, x-per-copy: false}}", "different values"),
+        (MOUNT, "volumes: {data: {x-per-replica: false, x-per-copy: true}}", "different values"),
         ("x-per-copy: true", "", "belongs to a volume"),
-        (MOUNT, "  a-2: {image: box}\nvolumes: {data: {x-per-copy: true}}", "service a-2"),
+        ("x-per-replica: true", "", "belongs to a volume"),
+        (MOUNT, "  a-2: {image: box}\nvolumes: {data: {x-per-replica: true}}", "service a-2"),
     ] {
         let error = Folder::new().translate(keys, rest, &at_home()).unwrap_err();
         assert!(error.message.contains(expected), "{error}");
@@ -63,12 +100,12 @@ fn a_fleet_with_an_earlier_release_gets_no_new_field() {
 #[test]
 fn databases_that_share_a_volume_get_a_warning() {
     for (image, volume, count) in
-        [("postgres:17", "", 1), ("postgres:17", "x-per-copy: true", 0), ("nginx", "", 0)]
+        [("postgres:17", "", 1), ("postgres:17", "x-per-replica: true", 0), ("nginx", "", 0)]
     {
         let rest = format!("  b: {{image: '{image}', {MOUNT}}}\nvolumes: {{data: {{{volume}}}}}");
         let warnings = Folder::new().translate("", &rest, &at_home()).unwrap().warnings;
         assert_eq!(
-            warnings.iter().filter(|text| text.contains("x-per-copy")).count(),
+            warnings.iter().filter(|text| text.contains("x-per-replica")).count(),
             count,
             "{rest}"
         );
