@@ -44,7 +44,7 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, ReadEr
             Ok(Some(codec::decode(value).map_err(|error| Fault::at(path, error))?))
         }
         Some((format, _)) => {
-            Err(Fault::at(path, format!("format {format} needs a later version of this program"))
+            Err(Fault::at(path, format!("format {format} needs a later version of Portolan"))
                 .into())
         }
     }

@@ -44,7 +44,7 @@ impl Plots {
             Plot { name, now: words(of(&used)), peak: words(peak), points }
         };
         Body::Plots(vec![
-            plot("Processor", |used| used.millicpus, processor, 100),
+            plot("CPU", |used| used.millicpus, processor, 100),
             plot("Memory", |used| used.memory, bytes, 1),
         ])
     }

@@ -102,7 +102,7 @@ async fn a_local_user_without_docker_has_only_the_routes_of_consuls_clients() {
     server.run(&["secure", "-no-local-users", "-yes"]).await;
     server.run(&["secure", "-local-users", "-dry-run"]).await;
     until_reload_is(&agent, 200).await;
-    agent.wait_for(&["status"], "portolan secure -local-users").await;
+    agent.wait_for(&["status"], "portolan secure --local-users").await;
     server.run(&["secure", "-local-users", "-yes"]).await;
     until_reload_is(&agent, 403).await;
     assert!(!agent.admin(&["status"]).await.1.contains("-local-users"));

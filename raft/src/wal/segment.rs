@@ -56,7 +56,7 @@ impl SegmentHeader {
         if header.starts_with(MAGIC_PREFIX) && !header.starts_with(MAGIC) && link == stored {
             let version = char::from(header[MAGIC_PREFIX.len()]);
             let what = format!(
-                "log format {version} needs another version of this program; nothing is wrong with the file"
+                "log format {version} needs another version of Portolan; nothing is wrong with the file"
             );
             return Err(Fault::at(path, what).into());
         }

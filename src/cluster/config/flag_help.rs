@@ -10,21 +10,21 @@ use super::options::{Kind, OPTIONS, Setting, Support};
 /// effect. `program` is the name that the user has called.
 pub fn flag_help(program: &str) -> String {
     let mut text = format!(
-        "Runs an agent: a server with -server, and a client of the cluster's servers without.\n\n\
+        "Runs an agent: a server with --server, and a client of the cluster's servers without.\n\n\
          Usage: {program} agent [options]\n\n\
-         To try it:     {program} agent -dev\n\
-         In a cluster:  {program} agent -config-dir=/etc/portolan -retry-join=ADDRESS\n\n\
+         To try it:     {program} agent --dev\n\
+         In a cluster:  {program} agent --config-dir=/etc/portolan --retry-join=ADDRESS\n\n\
          Flags count more than files. \"{program} validate\" checks files, and \"{program} config \
          reference\"\nprints types, defaults and all keys of Consul that are accepted.\n\nFlags:\n"
     );
     for (name, argument, help) in SOURCE_FLAGS {
         let value = if argument.is_empty() { String::new() } else { format!("=<{argument}>") };
-        push(&mut text, &format!("-{name}{value}"), help);
+        push(&mut text, &format!("--{name}{value}"), help);
     }
     let used = || OPTIONS.iter().filter(|setting| setting.support == Support::Used);
     for setting in used().filter(|setting| !setting.flags.is_empty()) {
         let flags: Vec<_> =
-            setting.flags.iter().map(|flag| format!("-{flag}{}", value(setting))).collect();
+            setting.flags.iter().map(|flag| format!("--{flag}{}", value(setting))).collect();
         let key = setting.key;
         push(&mut text, &format!("{}  (in files: {key})", flags.join(", ")), &help(setting));
     }
@@ -43,7 +43,7 @@ pub fn flag_help(program: &str) -> String {
     ] {
         write!(text, "\n{title}:\n").expect("writing to a String never fails");
         for setting in OPTIONS.iter().filter(|setting| setting.support == support) {
-            let flags = setting.flags.iter().map(|flag| format!(", -{flag}"));
+            let flags = setting.flags.iter().map(|flag| format!(", --{flag}"));
             let names: String = std::iter::once(setting.key.to_owned()).chain(flags).collect();
             writeln!(text, "  {names}").expect("writing to a String never fails");
         }
@@ -90,12 +90,10 @@ mod tests {
         let help = flag_help("portolan");
         for setting in OPTIONS {
             assert!(help.contains(setting.key), "{}", setting.key);
-            assert!(
-                setting.flags.iter().all(|flag| help.contains(&format!("  -{flag}"))
-                    || help.contains(&format!(", -{flag}")))
-            );
+            assert!(setting.flags.iter().all(|flag| help.contains(&format!("  --{flag}"))
+                || help.contains(&format!(", --{flag}"))));
         }
-        assert!(help.contains("  -dev\n") && help.contains("  -http-port=<number>  (in files"));
+        assert!(help.contains("  --dev\n") && help.contains("  --http-port=<number>  (in files"));
         assert!(!help.contains('`') && !help.contains("| "), "{help}");
     }
 

@@ -88,7 +88,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets a second domain that the DNS server answers for."),
     used("data_dir", Text, "")
         .flag(&["data-dir"])
-        .help("Sets the directory for all state. Required, except with -dev."),
+        .help("Sets the directory for all state. Required, except with --dev."),
     used("server", Switch, "false")
         .flag(&["server"])
         .help("Makes this agent a server, which holds a replica of the cluster's state."),
@@ -265,7 +265,7 @@ pub const OPTIONS: &[Setting] = &[
     used("docker.networks", Switch, "true")
         .help("Connects containers on all hosts to the networks of `portolan network`, if docker.register is on."),
     used("docker.remove_images_after", Duration, "1h")
-        .help("Removes an image that `compose` has brought to this host when nothing has needed it for so long. 0s keeps all, and so does -dev. Less than 10m can break an `up` that is under way."),
+        .help("Removes an image that `compose` has brought to this host when nothing has needed it for so long. 0s keeps all, and so does --dev. Less than 10m can break an `up` that is under way."),
     used("docker.command_checks", Switch, "false")
         .help("Lets a container ask for a check that runs a command in this container: SERVICE_CHECK_CMD."),
     used("discard_check_output", Switch, "false")
@@ -433,7 +433,7 @@ pub const OPTIONS: &[Setting] = &[
     warned("telemetry.circonus_check_tags", Text),
     warned("telemetry.circonus_submission_interval", Text),
     warned("telemetry.circonus_submission_url", Text),
-    used("ui", Switch, "false").flag(&["ui"]).help("Serves the web interface at /ui on the HTTP ports."),
+    used("ui", Switch, "false").flag(&["ui"]).help("Serves the web UI at /ui on the HTTP ports."),
     used("ui_config.enabled", Switch, "").help("Is the newer name of ui."),
     warned("ui_config", Any).help("Stands for the keys of this section that have no row."),
     warned("ui_config.dir", Text),
@@ -638,7 +638,7 @@ pub const OPTIONS: &[Setting] = &[
     used("zookeeper.tls.tls_cipher_suites", Text, "")
         .help("Lists the cipher suites of TLS 1.2 at ports.zookeeper, separated by commas."),
     // Access control.
-    used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure -acl\" does that without this option."),
+    used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure --acl\" does that without this option."),
     used("acl.default_policy", Text, "").help("Decides about a request that no rule covers: allow or deny. Default: allow."),
     used("acl.down_policy", Text, "").help("Decides about tokens while no server answers: extend-cache, async-cache, allow or deny. Default: extend-cache."),
     used("acl.token_ttl", Duration, "").help("Sets how long no server may answer before acl.down_policy applies. Default: 30s."),

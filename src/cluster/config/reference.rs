@@ -8,15 +8,15 @@ use super::options::{Kind, OPTIONS, Setting, Support};
 /// The reference page of all options and flags of `agent`, in Markdown.
 pub fn reference() -> String {
     let mut page = String::from(
-        "# Configuration reference\n\nLater sources override earlier ones: defaults, `-dev`, files in the \
-         order given, flags, `-hcl`. Lists are appended, maps are merged. SIGHUP reloads the files, which \
+        "# Configuration reference\n\nLater sources override earlier ones: defaults, `--dev`, files in the \
+         order given, flags, `--hcl`. Lists are appended, maps are merged. SIGHUP reloads the files, which \
          changes the options marked with *reload*; all others need a restart.\n\n\
          ## Sources\n\n| flag | meaning |\n|---|---|\n",
     );
     for (name, argument, help) in SOURCE_FLAGS {
         let value =
             if argument.is_empty() { String::new() } else { format!(" <{}>", cell(argument)) };
-        push_line(&mut page, format_args!("| `-{name}{value}` | {} |", cell(help)));
+        push_line(&mut page, format_args!("| `--{name}{value}` | {} |", cell(help)));
     }
     for (title, support) in [
         ("Supported options", Support::Used),
@@ -40,7 +40,7 @@ fn row(setting: &Setting) -> String {
         "" => String::new(),
         text => format!("`{text}`"),
     };
-    let flags: Vec<_> = setting.flags.iter().map(|flag| format!("`-{flag}`")).collect();
+    let flags: Vec<_> = setting.flags.iter().map(|flag| format!("`--{flag}`")).collect();
     let reload = if setting.reloadable { "yes" } else { "" };
     let (key, kind) = (setting.key, kind_name(setting.kind));
     let help = cell(setting.help);
@@ -84,9 +84,9 @@ mod tests {
         for setting in OPTIONS {
             assert!(page.contains(&format!("| `{}` |", setting.key)), "{}", setting.key);
         }
-        let row = "| `ports.http` | int, up to 65535 | `8500` | `-http-port` |  | \
+        let row = "| `ports.http` | int, up to 65535 | `8500` | `--http-port` |  | \
                    Sets the port of the HTTP API. -1 switches it off. |";
         assert!(page.contains(row));
-        assert!(page.contains(r"| `-config-format <hcl\|json>` |"));
+        assert!(page.contains(r"| `--config-format <hcl\|json>` |"));
     }
 }

@@ -56,7 +56,7 @@ impl Membership {
             Some(own) if own.member.cluster().is_some() => {
                 let alone = own.member.expect == 1;
                 let start =
-                    if alone { "start it without \"bootstrap\" and \"-dev\"" } else { "start it" };
+                    if alone { "start it without \"bootstrap\" and \"--dev\"" } else { "start it" };
                 format!("stop it, remove its data folder or configure another one, {start}")
             }
             _ => "let it leave the other one with \"portolan leave\", start it again".to_owned(),

@@ -66,7 +66,7 @@ pub(super) fn decode(mut bytes: &[u8], datacenter: u32) -> Result<Packet<'_>, St
     let short = |_| "a packet is too short".to_owned();
     let version = bytes.try_get_u8().map_err(short)?;
     if version != VERSION {
-        return Err(format!("a packet of version {version}; this program reads {VERSION}"));
+        return Err(format!("a packet of version {version}; this binary reads {VERSION}"));
     }
     let kind = bytes.try_get_u8().map_err(short)?;
     if bytes.try_get_u32().map_err(short)? != datacenter {

@@ -108,7 +108,7 @@ impl Exposure {
         let cure = if mode.denies {
             "Take these rights from the anonymous token and from the agent's default token"
         } else {
-            "Require tokens with \"portolan secure -acl\", or listen only on 127.0.0.1"
+            "Require tokens with \"portolan secure --acl\", or listen only on 127.0.0.1"
         };
         let named: Vec<_> = open.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         Some(format!(

@@ -125,10 +125,10 @@ pub(super) fn failure(option: &'static str, at: SocketAddr, error: &io::Error) -
             format!(". Is an agent running already? Otherwise choose another ports.{option}")
         }
         ErrorKind::AddrNotAvailable if option == "serf_wan" => {
-            ". serf_wan (-serf-wan-bind) must be an address of this host".into()
+            ". serf_wan (--serf-wan-bind) must be an address of this host".into()
         }
         ErrorKind::AddrNotAvailable | ErrorKind::InvalidInput => {
-            ". bind_addr (-bind) must be an address of this host, and not a link-local one".into()
+            ". bind_addr (--bind) must be an address of this host, and not a link-local one".into()
         }
         ErrorKind::PermissionDenied => {
             ". Ports below 1024 need root or CAP_NET_BIND_SERVICE".into()

@@ -95,7 +95,7 @@ pub(super) fn found_only_once(config: &mut Config) {
         tracing::warn!(
             "this host has founded a cluster, but its data folder is empty. So it founds no second one. \
              Bring the folder back, or stop this agent and run \"portolan cluster join\" with the line of another \
-             server. Without one, \"portolan cluster create -no-start\" says how to start over"
+             server. Without one, \"portolan cluster create --no-start\" says how to start over"
         );
         config.bootstrap = false;
         config.bootstrap_expect = u32::try_from(FIRST_SERVERS).expect("the number is small");

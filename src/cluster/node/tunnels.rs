@@ -69,7 +69,7 @@ enum Unreachable {
     Unknown(String),
     #[error("the host {0} is down")]
     Down(String),
-    #[error("the agent of {0} runs without -docker")]
+    #[error("the agent of {0} runs without --docker")]
     NoDocker(String),
     #[error("the Docker Engine of {host} does not answer: {why}")]
     NoEngine { host: String, why: String },
@@ -77,7 +77,7 @@ enum Unreachable {
     NotCalled { host: String, why: String },
     #[error(
         "the host {0} does not answer the server. It must be up and approved, and run this version \
-         with -docker; \"portolan status\" there shows what is wrong"
+         with --docker; \"portolan status\" there shows what is wrong"
     )]
     Silent(String),
 }

@@ -81,7 +81,7 @@ impl fmt::Display for Cause {
                 f,
                 "there is no leader, because the quorum is lost: nothing can be written. It takes \
                  {needed} of {voters} voting servers. Start {}; for servers that are lost for good, see \
-                 \"portolan operator recover -help\"",
+                 \"portolan operator recover --help\"",
                 missing.join(" or ")
             ),
             Self::OneVoter { name } => write!(

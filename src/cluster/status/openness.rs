@@ -56,7 +56,7 @@ impl Report {
         self.leader()?; // without one, other things matter more
         if !self.openness.limits_local_users? {
             return Some(format!(
-                "Every local user {RIGHTS}. \"portolan secure -local-users\" ends that."
+                "Every local user {RIGHTS}. \"portolan secure --local-users\" ends that."
             ));
         }
         let earlier = self.members.iter().filter(|member| {

@@ -56,7 +56,7 @@ impl fmt::Display for ServerProblem {
             Self::Elections { count } => write!(
                 f,
                 "there were {count} elections in the last minute. Look at the network between the servers, and at \
-                 their processors"
+                 their CPUs"
             ),
         }
     }

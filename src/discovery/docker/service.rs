@@ -25,7 +25,7 @@ use super::traefik::{self, Registered};
 const NEVER: i64 = 87_600 * 3_600 * 1_000_000_000;
 /// The output for a copy that gets no connections.
 const PASSED_OVER: &str =
-    "this copy is not ready or is about to stop, so other copies get the connections";
+    "this replica is not ready or is about to stop, so other replicas get the connections";
 
 /// How containers become services.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

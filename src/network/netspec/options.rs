@@ -111,7 +111,7 @@ impl NetworkOptions {
             if name == "encrypted" {
                 return Err(
                     "a network can't be encrypted alone; leave out --opt encrypted, and encrypt \
-                    all with \"portolan secure -traffic\""
+                    all with \"portolan secure --traffic\""
                         .to_owned(),
                 );
             }

@@ -23,7 +23,7 @@ pub(super) fn problem(host: &str, why: &str) -> Problem {
     Problem {
         problem: format!("{host} can't filter UDP port 4789: {why}."),
         cure: format!(
-            "Until this is mended, strangers can send packets into the networks. The kernel of \
+            "Until this is fixed, strangers can send packets into the networks. The kernel of \
              {host} needs the modules nf_tables and nft_fib_inet; the agent's log has details."
         ),
     }

@@ -182,9 +182,9 @@ fn check_numbers(service: &Service) -> Result<(), Error> {
     }
     let key = if service.scale.is_some() { "scale" } else { "deploy.replicas" };
     match service.scale.or(replicas) {
-        Some(..0) => Err(fault(service, key, "has a negative number of copies; write 0 or more")),
+        Some(..0) => Err(fault(service, key, "has a negative number of replicas; write 0 or more")),
         Some(2..) if !service.container_name.is_empty() => {
-            Err(fault(service, key, "has several copies with one name; remove `container_name`"))
+            Err(fault(service, key, "has several replicas with one name; remove `container_name`"))
         }
         _ => Ok(()),
     }

@@ -160,13 +160,13 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
         ("image", service.image.name.clone()),
         ("image id", id),
         (
-            "copies",
+            "replicas",
             if service.is_global { "global".to_owned() } else { service.replicas.to_string() },
         ),
         ("constraints", list(placement.constraints.iter().map(ToString::to_string).collect())),
         ("named volumes", list(placement.volumes.iter().cloned().collect())),
         (
-            "volumes of each copy",
+            "volumes of each replica",
             list(placement.copy_volumes.keys().map(|pattern| pattern.0.clone()).collect()),
         ),
         ("networks", list(reach.networks.keys().cloned().collect())),

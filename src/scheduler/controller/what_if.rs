@@ -107,7 +107,7 @@ fn of_site(
         (
             Harm::Stops,
             text,
-            (!view.is_kept).then_some("portolan ingress dns add -provider NAME -addresses ZONE"),
+            (!view.is_kept).then_some("portolan ingress dns add --provider NAME --addresses ZONE"),
         )
     };
     Some(Effect {
@@ -126,7 +126,7 @@ fn remedy_for_only_entry(state: &State) -> &'static str {
     } else if state.servers.len() < 2 {
         "portolan node add USER@HOST"
     } else if settings.is_none_or(|own| own.servers_are_entries != Some(true)) {
-        "portolan ingress set -entry-hosts servers"
+        "portolan ingress set --entry-hosts servers"
     } else {
         "a second entry host; \"portolan ingress ls\" says why the other servers are none"
     }

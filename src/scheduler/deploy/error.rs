@@ -8,7 +8,7 @@ pub enum DeployError {
     #[error("no such service: {service}")]
     NoSuchService { service: String },
     #[error(
-        "{service} has x-autoscale, so \"up\" keeps its copies; \"compose scale\" sets them for a while"
+        "{service} has x-autoscale, so \"up\" keeps its replicas; \"compose scale\" sets them for a while"
     )]
     ScalesItself { service: String },
     #[error(
@@ -18,7 +18,7 @@ pub enum DeployError {
     SharesCopyVolumes { service: String, orphan: String },
     #[error(
         "No host can run containers. Each needs a running Docker Engine, and an agent with \
-         -docker; \"portolan status\" there shows what is wrong"
+         --docker; \"portolan status\" there shows what is wrong"
     )]
     NoHost,
     #[error("x-backup needs a later release on all servers; finish the upgrade first")]

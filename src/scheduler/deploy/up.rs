@@ -192,13 +192,13 @@ fn rescale_kept(snapshot: &FleetSnapshot, deployment: &mut Deployment, notify: N
             deployment.rescale.insert(name.clone());
             if new.replicas > old.replicas {
                 notify(Notice::Warning(&format!(
-                    "the new copies of {name} get its deployed version, and no change of the files; \"up\" without \
-                     --no-recreate updates the copies one at a time"
+                    "the new replicas of {name} get its deployed version, and no change of the files; \"up\" without \
+                     --no-recreate updates the replicas one at a time"
                 )));
             }
         } else {
             notify(Notice::Warning(&format!(
-                "{name} keeps its number of copies because of --no-recreate; \"compose scale {name}={}\" changes it",
+                "{name} keeps its number of replicas because of --no-recreate; \"compose scale {name}={}\" changes it",
                 new.replicas
             )));
         }

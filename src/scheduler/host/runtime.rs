@@ -99,7 +99,7 @@ impl Creation<'_> {
     pub(crate) fn allow_new_volume(&self, name: &str) -> Result<(), RuntimeError> {
         if self.needed_volumes.contains(name) {
             return Err(RuntimeError::Failed(format!(
-                "its volume {name} is gone, and it starts empty only when another copy is the primary"
+                "its volume {name} is gone, and it starts empty only when another replica is the primary"
             )));
         }
         Ok(())

@@ -154,7 +154,7 @@ impl Checker<'_> {
         let first = service.and_then(|service| service.restored_copy);
         require(
             first.is_none_or(|first| first == new.number),
-            "it would start before the restored copy",
+            "it would start before the restored replica",
         )?;
         let mut volumes = service.into_iter().flat_map(|service| volumes_of(service, new.number));
         let is_held = volumes.any(|name| self.state.transfers.holding(&name).is_some());

@@ -13,7 +13,7 @@ use crate::plan::dry_run;
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum Remedy<'a> {
     #[error(
-        "\"portolan compose up -d --renew-anon-volumes {0}\" replaces its copies without the data of their anonymous volumes"
+        "\"portolan compose up -d --renew-anon-volumes {0}\" replaces its replicas without the data of their anonymous volumes"
     )]
     RenewVolumes(&'a str),
     #[error("Change the file, or bring the data to a host that fits with \"portolan volume move\"")]
@@ -94,7 +94,7 @@ pub fn check_feasible(
         });
         if let Some((why, remedy)) = found {
             return refuse(format!(
-                "the update of {name} can't be finished, so no copy was changed. {why}. {remedy}"
+                "the update of {name} can't be finished, so no replica was changed. {why}. {remedy}"
             ));
         }
     }

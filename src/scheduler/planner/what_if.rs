@@ -248,26 +248,29 @@ impl Harmed<'_> {
 
         let left = after.copies.get(self.service.0).map_or(0, |copies| copies.elsewhere);
         let all = before.here + before.elsewhere;
-        let why =
-            if has_quorum { self.obstacle(&after.progress) } else { "no quorum replaces a copy" };
+        let why = if has_quorum {
+            self.obstacle(&after.progress)
+        } else {
+            "no quorum replaces a replica"
+        };
         let remedy = if has_quorum { self.remedy_for_standstill() } else { None };
 
         if left == 0 {
             let text = format!("is down until {} is back: {why}", self.host);
             Some(self.effect(Harm::Stops, Target::Service, &text, remedy))
         } else if before.elsewhere == 0 {
-            let text = "is down until a copy has started on another host";
+            let text = "is down until a replica has started on another host";
             Some(self.effect(Harm::Pauses, Target::Service, text, self.remedy_for_pause(before)))
         } else if before.has_primary_here {
             let has_handover = service.primary.is_some_and(|rule| rule.has_handover);
             let target =
                 if has_handover { Target::Primary } else { Target::PrimaryWithoutHandover };
             let text = format!(
-                "has no primary until another copy takes over, and then has {left} of {all} copies"
+                "has no primary until another replica takes over, and then has {left} of {all} replicas"
             );
             Some(self.effect(Harm::Pauses, target, &text, None))
         } else {
-            let text = format!("goes on with {left} of {all} copies: {why}");
+            let text = format!("goes on with {left} of {all} replicas: {why}");
             (left < all).then(|| self.effect(Harm::Weakens, Target::Service, &text, None))
         }
     }
@@ -278,7 +281,7 @@ impl Harmed<'_> {
         let of_service =
             progress.blocked.get(self.service.0).or(progress.waiting.get(self.service.0));
         let why = self.containers_here().find_map(of_copy).or(of_service);
-        why.map_or("no other host takes its copy", String::as_str)
+        why.map_or("no other host takes its replica", String::as_str)
     }
 
     fn remedy_for_standstill(&self) -> Option<&'static str> {
@@ -289,7 +292,7 @@ impl Harmed<'_> {
             || placement.stays.is_some()
             || placement.is_home_for_project_path()
         {
-            "a service that replicates its data, with \"x-per-copy: true\" on its volume"
+            "a service that replicates its data, with \"x-per-replica: true\" on its volume"
         } else if placement.home.is_some() || service.is_global {
             return None;
         } else if !placement.constraints.is_empty() {
@@ -305,7 +308,7 @@ impl Harmed<'_> {
             None
         } else if before.here > 1 {
             Some(
-                "copies on two hosts, which \"portolan node rebalance on\" brings about within minutes",
+                "replicas on two hosts, which \"portolan node rebalance on\" brings about within minutes",
             )
         } else {
             Some("deploy: {replicas: 2}")

@@ -207,14 +207,14 @@ impl fmt::Display for Problem {
             ),
             Self::NotListening { container, host, .. } => write!(
                 f,
-                "{container} on {host} doesn't listen, so only the other copies get requests; \
+                "{container} on {host} doesn't listen, so only the other replicas get requests; \
                  \"portolan compose logs\" may say why"
             ),
             Self::HomeDown { project, host } => write!(
                 f,
                 "{host}, the home host of {project}, is down. If it is gone for good, \
                  \"portolan compose -p {project} home HOST\" gives the project another one. With x-backup, \
-                 run \"portolan node rm -restore {host}\" instead"
+                 run \"portolan node rm --restore {host}\" instead"
             ),
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;
@@ -229,7 +229,7 @@ impl fmt::Display for Problem {
             }
             Self::NoPrimary { project, service } => write!(
                 f,
-                "{service} of {project} has no primary: no copy passes the check of x-primary"
+                "{service} of {project} has no primary: no replica passes the check of x-primary"
             ),
             Self::TwoPrimaries { project, service, chosen, other } => write!(
                 f,
@@ -267,7 +267,7 @@ impl fmt::Display for Problem {
                 f,
                 "the data of volume {volume} is on {host}, but {twin_host} has another volume with \
                  that name, which may be empty. A script on {twin_host} gets that one; \
-                 \"portolan volume rm -host {twin_host} {volume}\" deletes it"
+                 \"portolan volume rm --host {twin_host} {volume}\" deletes it"
             ),
             Self::BackupWarning { job, warning } => write!(f, "{job} {warning}"),
             Self::Backup { job, failure: Some(why) } => write!(f, "{job} has failed: {why}"),
@@ -299,7 +299,7 @@ impl fmt::Display for IngressProblem {
                 write!(f, "visitors can't reach {name}: none of its entry hosts serves it")
             }
             Self::NoCopy { url, service } => {
-                write!(f, "visitors can't reach {url}: all copies of {service} have exited; \"compose up\" starts them")
+                write!(f, "visitors can't reach {url}: all replicas of {service} have exited; \"compose up\" starts them")
             }
             Self::Leaving { name, host, records } => write!(
                 f,

@@ -263,7 +263,7 @@ pub fn prepare_restore(
     if !own.can_rebuild {
         return refuse(
             "this backup is of another secure cluster. To rebuild that one, restore it on the only \
-             host of a new cluster. To take only Consul's data from it, add -http-addr=127.0.0.1:8500",
+             host of a new cluster. To take only Consul's data from it, add --http-addr=127.0.0.1:8500",
         );
     }
     let last = registry.cluster().map_or(0, |it| it.gossip.number).max(cluster.gossip.number);

@@ -10,7 +10,7 @@ use super::table::Table;
 use super::trust::Trust;
 
 const NO_DEPLOYMENT: &str = "Its deploy rule has no effect: with several datacenters, that needs a token made with \
-    -local and a policy, both made with sudo on a server of this datacenter";
+    --local and a policy, both made with sudo on a server of this datacenter";
 
 /// How far the rules of a policy count for a token. The weakest step on the way from the token decides.
 #[derive(Clone, Copy)]

@@ -66,7 +66,7 @@ pub fn plan(table: &Table, actor: Actor<'_>, change: &Change, now: u64) -> Resul
         (Change::Bootstrap(_), _) => {
             if let Some(Index(index)) = table.bootstrap {
                 let why = format!("ACL bootstrap no longer allowed (reset index: {index})");
-                let cure = ". No reset is needed: \"sudo portolan acl token create -policy-name global-management\" \
+                let cure = ". No reset is needed: \"sudo portolan acl token create --policy-name global-management\" \
                             on a server makes another such token";
                 return Err(Denied(format!("Permission denied: {why}{cure}")));
             }

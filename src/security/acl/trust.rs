@@ -24,7 +24,7 @@ use super::rules::{Level, Reach, Resource, Rules};
 use super::table::Table;
 
 const NEEDS_TRUST: &str = "Permission denied: this could lead to a deployment. With several datacenters, it needs \
-    sudo on a server of the datacenter, or a token that was made there with sudo and -local";
+    sudo on a server of the datacenter, or a token that was made there with sudo and --local";
 
 /// How far a caller's right to manage tokens goes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

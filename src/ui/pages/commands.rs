@@ -35,14 +35,14 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
                 format!(" It scales by its load from {} to {}.", autoscale.min, autoscale.max)
             });
             form.text = format!(
-                "The number of copies is {}. A lower one stops and removes the last containers of {service}.{}{}",
+                "The number of replicas is {}. A lower one stops and removes the last containers of {service}.{}{}",
                 found.replicas,
                 rule.unwrap_or_default(),
                 if found.goal == Goal::Stopped { " The service is stopped, and starts." } else { "" }
             )
             .into();
             let value = found.replicas.to_string();
-            form.fields.push(Field { label: "Copies", name: "copies", kind: "number", value });
+            form.fields.push(Field { label: "Replicas", name: "copies", kind: "number", value });
             form.destroys = false;
             format!("Scale {whose}")
         }

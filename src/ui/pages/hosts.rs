@@ -119,17 +119,8 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
         cells.push(Cell::tags(host.labels()));
         cells
     };
-    let columns = &[
-        "Host",
-        "State",
-        "Role",
-        "Address",
-        "Version",
-        "Containers",
-        "Processor",
-        "Memory",
-        "Labels",
-    ];
+    let columns =
+        &["Host", "State", "Role", "Address", "Version", "Containers", "CPU", "Memory", "Labels"];
     let columns = if lines.is_some() { columns } else { &columns[..5] };
     let none = Body::Empty(
         "You may see no host",
@@ -203,7 +194,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
 
 fn hardware(HostOverview { view, used, .. }: &HostOverview) -> Vec<(&'static str, Cell)> {
     let Resources { millicpus, memory } = view.host.capacity;
-    let processors = count(usize::try_from(millicpus / 1000).unwrap_or_default(), "processor");
+    let processors = count(usize::try_from(millicpus / 1000).unwrap_or_default(), "CPU");
     let mut facts = vec![(
         "Machine",
         Cell::new(format!("{processors}, {}", bytes(memory))).note(view.host.platform.to_string()),
@@ -241,9 +232,8 @@ fn add_containers(
         cells.push(Cell::default().note(&row.container.instance.history.reason));
         cells
     });
-    let table =
-        Table::new(&["Container", "State", "Project", "Processor", "Memory", "Why here"], rows)
-            .of(visit, listing.count);
+    let table = Table::new(&["Container", "State", "Project", "CPU", "Memory", "Why here"], rows)
+        .of(visit, listing.count);
     let why = if view.settings.is_drained {
         "It is drained, and gets none."
     } else {

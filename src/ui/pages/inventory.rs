@@ -135,7 +135,7 @@ pub(super) async fn volumes(visit: &Visit<'_>) -> Made {
         ]
     };
     let how = "A named volume of a Compose file stays on the host that has its data. This lists and backs up volumes:";
-    let none = Body::Empty("There is no named volume", how.into(), "portolan volume -help");
+    let none = Body::Empty("There is no named volume", how.into(), "portolan volume --help");
     let mut page = Page::section("Volumes");
     page.list(
         visit,

@@ -169,7 +169,7 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview
     let services =
         view.project.services.iter().filter(|(name, _)| only.is_empty() || *name == only);
     let rows = services.take(ROWS_MAX).map(|(name, service)| service_row(overview, name, service));
-    let columns = &["Service", "State", "Running", "Image", "Processor", "Memory", "Actions"];
+    let columns = &["Service", "State", "Running", "Image", "CPU", "Memory", "Actions"];
     let all = view.project.services.len();
     let title = if all > ROWS_MAX && only.is_empty() {
         format!("The first {ROWS_MAX} of {all} services")
@@ -184,7 +184,7 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview
         cells.extend([Cell::code(view.ports(it)), Cell::default().note(view.reason(it))]);
         cells
     });
-    let columns = &["Container", "State", "Host", "Processor", "Memory", "Ports", "Why there"];
+    let columns = &["Container", "State", "Host", "CPU", "Memory", "Ports", "Why there"];
     let table = Body::Table(Table::new(columns, rows).of(visit, overview.listing.count));
     if overview.listing.count > ROWS_MAX || !visit.param("q").is_empty() {
         page.search(visit, "Containers", "Name of a container or a host").add("", table);

@@ -18,7 +18,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let mut page = Page::section("What if");
     if !forecast.skipped.is_empty() {
         let text = format!(
-            "{} not examined. \"portolan status -what-if HOST\" examines one.",
+            "{} not examined. \"portolan status --what-if HOST\" examines one.",
             count(forecast.skipped.len(), "host")
         );
         page.add("", Body::Notices(vec![Notice::new(Tone::Off, &text)]));
@@ -29,7 +29,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let none = Body::Empty(
         "No loss of one host interrupts anything",
         how.into(),
-        "portolan status -what-if",
+        "portolan status --what-if",
     );
     let columns = &["If this host is lost", "Harm", "What happens", "Prevented by"];
     page.list(visit, "Host, service or host name", Table::paged(visit, columns, found, row), none);
@@ -41,7 +41,7 @@ fn row((host, effect): (&String, &Effect)) -> Vec<Cell> {
         Harm::Loses => (Tone::Bad, "loss"),
         Harm::Stops => (Tone::Bad, "outage"),
         Harm::Pauses => (Tone::Warn, "pause"),
-        Harm::Weakens => (Tone::Off, "fewer copies"),
+        Harm::Weakens => (Tone::Off, "fewer replicas"),
     };
     vec![
         Cell::link(host, named("host", host)),

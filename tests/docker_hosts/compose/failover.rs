@@ -116,7 +116,7 @@ fn fill_again(web: &Project<'_>, victim: &Host, other: &Host) {
     assert!(load.count() > 0 && running(&[victim], "web").len() == 3);
     let events = web.shell("compose events --since 1h --until 0s | grep ' scheduler '").stdout;
     // While this host is too busy to take a copy, the two others may even out theirs.
-    let arrival = format!("copies of web, and {} has", victim.run("hostname").stdout);
+    let arrival = format!("replicas of web, and {} has", victim.run("hostname").stdout);
     assert_eq!(events.matches(&arrival).count(), 3, "{events}");
 }
 

@@ -28,7 +28,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     start_cluster(&[h1, h2], 1);
     let cache = Project::new(h1, "cache", CACHE);
     cache.shell("compose up -d");
-    cache.fails("portolan node drain h1", &["\"portolan node drain -discard-anonymous h1\""]);
+    cache.fails("portolan node drain h1", &["\"portolan node drain --discard-anonymous h1\""]);
     cache.shell("portolan node drain -discard-anonymous h1");
     assert_eq!(running(&[h2], "cache").len(), 1);
     let up = cache.shell("compose down; compose up -d; compose down; portolan node activate h1");
@@ -41,7 +41,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
              echo b >/volume/row; echo c >/note; chown -R 70 /folder; chmod 700 /folder'",
     );
     h2.run("docker run --rm -v app_data:/data box:1 true");
-    h1.wait_for_text("portolan status", "portolan volume rm -host h2 app_data", seconds(30));
+    h1.wait_for_text("portolan status", "portolan volume rm --host h2 app_data", seconds(30));
     app.shell("portolan volume rm -yes -host h2 app_data");
     app.wait_for("compose home --dry-run h2 | grep 'app_data would move'", seconds(30));
 

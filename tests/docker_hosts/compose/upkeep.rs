@@ -112,7 +112,7 @@ fn copies_follow_a_tenfold_load_jobs_run_and_an_unhealthy_container_is_replaced(
     let events = site.shell("compose events --since 1h --until 0s | grep ' scheduler '").stdout;
     assert!(
         events.contains("scale_up web (reason=from 2 to")
-            && events.contains("to 2 copies: for 2 minutes"),
+            && events.contains("to 2 replicas: for 2 minutes"),
         "{events}"
     );
 

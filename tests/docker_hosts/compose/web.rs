@@ -168,7 +168,7 @@ fn change_the_fleet(browser: &Browser, web: &Web, shop: &Project<'_>, hosts: &[H
         );
         assert_eq!(shop.shell("compose exec -T web sh -c 'echo $VERSION'").stdout, value);
     }
-    browser.click("Scale web").fill("Copies", "4").examine("scale");
+    browser.click("Scale web").fill("Replicas", "4").examine("scale");
     browser.click("Scale web of shop").see("shop-web-4");
     has(&hosts.each_ref(), 4);
     let before = shop.field("db", "StartedAt");

@@ -115,7 +115,7 @@ impl fmt::Display for DataFinding {
             FindingKind::Disagreement { servers } => write!(
                 f,
                 "the servers {} have different data, and no majority says which is right, so none heals. Start any \
-                 missing server. Otherwise save each one's data with \"portolan snapshot save -stale FILE\", and keep the \
+                 missing server. Otherwise save each one's data with \"portolan snapshot save --stale FILE\", and keep the \
                  best with \"portolan operator recover\"",
                 servers.join(", ")
             ),
@@ -128,7 +128,7 @@ pub fn accept_loss_command(folder: &str) -> String {
     let is_plain = folder.chars().all(|sign| sign.is_alphanumeric() || "/._-".contains(sign));
     let folder =
         if is_plain { folder.to_owned() } else { format!("'{}'", folder.replace('\'', r"'\''")) };
-    format!("portolan operator accept-loss -data-dir={folder}")
+    format!("portolan operator accept-loss --data-dir={folder}")
 }
 
 /// What all servers have found.
@@ -157,7 +157,9 @@ mod tests {
 
     #[test]
     fn a_folder_stays_one_word_of_the_command() {
-        assert!(accept_loss_command("/var/lib/portolan").ends_with(" -data-dir=/var/lib/portolan"));
+        assert!(
+            accept_loss_command("/var/lib/portolan").ends_with(" --data-dir=/var/lib/portolan")
+        );
         assert!(accept_loss_command("/Ann's $HOME").ends_with(r"='/Ann'\''s $HOME'"));
     }
 }

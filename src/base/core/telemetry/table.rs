@@ -319,7 +319,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.runtime.cpu_seconds",
             &[],
             "seconds",
-            "processor time since the start of the process",
+            "CPU time since the start of the process",
         ),
     ),
     (

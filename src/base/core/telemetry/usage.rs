@@ -51,8 +51,8 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "portolan_service_cpus",
             "consul.service.cpus",
             &["project", "service"],
-            "processors",
-            "processors that the containers of a service use",
+            "CPUs",
+            "CPUs that the containers of a service use",
         ),
     ),
     (
@@ -101,8 +101,8 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "portolan_host_cpus",
             "consul.host.cpus",
             &["host", "state"],
-            "processors",
-            "processors of a host: used, free",
+            "CPUs",
+            "CPUs of a host: used, free",
         ),
     ),
     (

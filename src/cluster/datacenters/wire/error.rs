@@ -61,7 +61,7 @@ pub enum Refusal {
     #[error("both need a server's certificate of the same authority, but {0}")]
     Certificate(String),
     /// A secure cluster has no authority that it could share.
-    #[error("a secure cluster is linked with \"portolan datacenter invite\", not with join -wan")]
+    #[error("a secure cluster is linked with \"portolan datacenter invite\", not with join --wan")]
     NeedsInvitation,
     /// A server's address is outside of the allowed networks.
     #[error("the address is not in serf_wan_allowed_cidrs")]

@@ -176,7 +176,7 @@ impl Follower {
             match outcome {
                 Ok(()) => self.show(view),
                 Err(error) if failures >= FAILURES_MAX => {
-                    self.warn(&error, "cannot balance with nftables; names lead to the copies");
+                    self.warn(&error, "cannot balance with nftables; names lead to the replicas");
                     view.services.values_mut().for_each(|service| service.addresses.clear());
                     self.show(view);
                 }
@@ -185,7 +185,7 @@ impl Follower {
             if let Err(error) = self.tidy(has_services).await {
                 self.warn(
                     &error,
-                    "connections or flows of datagrams may lead to former copies of services",
+                    "connections or flows of datagrams may lead to former replicas of services",
                 );
             }
             let wake_at = match failures {

@@ -387,7 +387,7 @@ impl Ports {
         let error = kept.await.unwrap_or_else(|error| Err(error.into())).err();
         if let Some(why) = error.as_ref().map(|it| format!("ports can't be forwarded: {it}")) {
             if self.last_problem.is_new(&why) {
-                tracing::warn!(why, "published ports are open only where their copies run");
+                tracing::warn!(why, "published ports are open only where their replicas run");
             }
             for (service, _) in &facts.wanted {
                 view.report.problems.entry((*service).to_owned()).or_default().insert(why.clone());

@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn open(reach: &Reach) -> Option<TcpListener> {
     let address = (!reach.has_ipv4()).then_some(SocketAddr::new(reach.local, WIREGUARD_PORT))?;
     let warn = |error: &io::Error| {
-        tracing::warn!(%address, %error, "published ports are open only where their copies run");
+        tracing::warn!(%address, %error, "published ports are open only where their replicas run");
     };
     TcpListener::bind(address).await.inspect_err(warn).ok()
 }

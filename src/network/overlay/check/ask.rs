@@ -42,7 +42,7 @@ impl Directory {
         let hosts = self.hosts().await?;
         if hosts.is_empty() {
             return Err(DirectoryError::Refused(
-                "no host takes part in networks yet: start the agents with -docker, and create a \
+                "no host takes part in networks yet: start the agents with --docker, and create a \
                  network with \"portolan network create NAME\""
                     .to_owned(),
             ));

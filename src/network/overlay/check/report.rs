@@ -102,7 +102,7 @@ impl CheckReport {
     fn explain_silence(&mut self, findings: &BTreeMap<String, Finding>, members: &[Arc<Member>]) {
         for (host, finding) in findings {
             if let Some(why) = &finding.problem {
-                let cure = format!("When this is mended, restart the agent on {host}.");
+                let cure = format!("When this is fixed, restart the agent on {host}.");
                 self.add(format!("{host} has no networks: {why}."), cure);
             }
         }
@@ -133,7 +133,7 @@ impl CheckReport {
         let problems: Vec<_> = problems.collect();
         if !absent.is_empty() {
             self.notes.push(format!(
-                "Without networks: {}. To have networks there, start the agent with -docker, and leave \
+                "Without networks: {}. To have networks there, start the agent with --docker, and leave \
                  docker.networks on.",
                 list(&absent)
             ));
@@ -205,7 +205,7 @@ impl CheckReport {
                 format!("Nothing arrives between {name} and {others}."),
                 format!(
                     "Allow UDP port {port} in both directions, in the firewall of {name} and in those on \
-                     the way, and make sure that the others reach {name} as {address} (-advertise)."
+                     the way, and make sure that the others reach {name} as {address} (--advertise)."
                 ),
             )
         };

@@ -44,7 +44,7 @@ impl Directory {
             problems.push(Problem {
                 problem: "The encryption between hosts is neither on nor off.".to_owned(),
                 cure:
-                    "Finish the switch with \"portolan secure -traffic\", or with -traffic=false."
+                    "Finish the switch with \"portolan secure --traffic\", or with --traffic=false."
                         .to_owned(),
             });
         } else if !behind.is_empty() {
@@ -144,7 +144,7 @@ impl Failure {
         };
         Problem {
             problem: format!("{host} can't encrypt the traffic of its containers: {why}."),
-            cure: format!("{cure}, or do without encryption: \"portolan secure -traffic=false\"."),
+            cure: format!("{cure}, or do without encryption: \"portolan secure --traffic=false\"."),
         }
     }
 }
@@ -167,7 +167,7 @@ impl Loss {
         let (what, mut cure) = match self {
             Self::NoWay if reports[host].stage == Stage::Off => (
                 "Containers have no way",
-                "Such a host needs WireGuard: run \"portolan secure -traffic\" on a server.".to_owned(),
+                "Such a host needs WireGuard: run \"portolan secure --traffic\" on a server.".to_owned(),
             ),
             Self::NoWay => (
                 "Containers have no way",

@@ -205,7 +205,7 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
         GET,
         "/v1/internal/compose/glance/",
         Async(|call| Box::pin(compose::overview(call))),
-        "short answers for the web interface",
+        "short answers for the web UI",
     ),
     project(
         GET,

@@ -318,7 +318,7 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(agent_self::own(call))),
         "this agent: settings, member, counters",
     ),
-    open(GET, "/v1/agent/version", Infallible(agent_self::version), "this program's version"),
+    open(GET, "/v1/agent/version", Infallible(agent_self::version), "this binary's version"),
     operator(
         GET,
         "/v1/agent/host",
@@ -657,12 +657,7 @@ static ROUTES: &[Route] = &[
         Async(|call| Box::pin(status::state(call))),
         "a hash of this server's state",
     ),
-    open(
-        GET,
-        "/ui/",
-        Async(|call| Box::pin(web::page(call, false))),
-        "a page of the web interface",
-    ),
+    open(GET, "/ui/", Async(|call| Box::pin(web::page(call, false))), "a page of the web UI"),
     open(
         POST,
         "/ui/",

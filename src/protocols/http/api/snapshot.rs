@@ -128,7 +128,7 @@ fn limits_of(call: &Call) -> &'static str {
     }
     if call.rights.as_ref().is_some_and(|rights| rights.is_confined()) {
         tracing::warn!(
-            "this snapshot has no tokens; with several datacenters, use a token made with sudo and -local"
+            "this snapshot has no tokens; with several datacenters, use a token made with sudo and --local"
         );
     } else if call.rights.is_some() {
         tracing::warn!("a snapshot through an agent has no tokens; ask a server for it");

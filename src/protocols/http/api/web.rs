@@ -26,7 +26,7 @@ pub(super) fn is_from_browser(head: &Parts) -> bool {
 /// `GET` and `POST /ui/<page>`.
 pub(super) async fn page(mut call: Call, is_post: bool) -> Outcome {
     let Some(ui) = call.common.guards.ui.clone() else {
-        let why = format!("{UNKNOWN_PATH}. The web interface needs -ui, or \"portolan ui\"");
+        let why = format!("{UNKNOWN_PATH}. The web UI needs --ui, or \"portolan ui\"");
         return Err(Failure::new(StatusCode::NOT_FOUND, why));
     };
     let form = if is_post { Some(call.body(ui::FORM_BYTES_MAX, "limits").await?) } else { None };

@@ -23,7 +23,7 @@ pub enum SnapshotError {
     NoData(PathBuf, &'static str),
     #[error("the backup must be outside of {}", .0.display())]
     Inside(PathBuf),
-    #[error("the member has kept its log in {}. Name that folder with -log, or its copy if you read a copy", .0.display())]
+    #[error("the member has kept its log in {}. Name that folder with --log, or its copy if you read a copy", .0.display())]
     LogApart(PathBuf),
     #[error("{} has no log; expected the folder `portolan-log` in dataLogDir, or `portolan` in --wal-dir", .0.display())]
     NoLog(PathBuf),

@@ -18,7 +18,7 @@ pub enum MemberError {
     #[error(
         "{} has data of ZooKeeper, whose files this server can't read. To keep the tree, start this server with \
         other folders and ports while ZooKeeper runs, and copy it with `portolan zookeeper import \
-        -http-addr=unix://DATA_DIR/portolan/admin.sock HOST:PORT`. To go on without it, move that folder away", .0.display()
+        --http-addr=unix://DATA_DIR/portolan/admin.sock HOST:PORT`. To go on without it, move that folder away", .0.display()
     )]
     ZooKeeperData(PathBuf),
     #[error(

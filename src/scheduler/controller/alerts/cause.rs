@@ -104,7 +104,7 @@ impl fmt::Display for Cause<'_> {
             }
             Self::ServiceUnplaced { service } => write!(f, "{service} has no place"),
             Self::TooFewCopies { project, service, working, wanted, why } => {
-                write!(f, "{service} of {project} has {working} of {wanted} copies: {why}")
+                write!(f, "{service} of {project} has {working} of {wanted} replicas: {why}")
             }
             Self::Recorded(text) => f.write_str(text),
             Self::Others { count, kind } => write!(f, "{count} more of the kind {kind}"),

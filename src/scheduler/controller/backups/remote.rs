@@ -57,7 +57,7 @@ impl Backups {
                 paused_copies: BTreeMap::new(),
             }),
             _ if host.is_gone(state) => Err(failure(format!(
-                "{name} has left the fleet; \"portolan backup restore -lost\" restores its services"
+                "{name} has left the fleet; \"portolan backup restore --lost\" restores its services"
             ))),
             Some(record) if record.files.is_none() => {
                 Err(failure(format!("{name} runs a release without backups")))

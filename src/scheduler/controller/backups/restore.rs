@@ -44,7 +44,7 @@ impl Backups {
             .map(Path::new)
             .is_some_and(|folder| folder.is_relative() || !is_free(folder))
         {
-            return Err(failure("-to needs a folder that is missing or empty"));
+            return Err(failure("--to needs a folder that is missing or empty"));
         }
         let mut templates = BTreeMap::new();
         let mut names = BTreeSet::from([request.name.clone()]);
@@ -101,7 +101,7 @@ impl Backups {
             let newest = agreed.steps.iter().map(|step| step.saved.rank()).max().unwrap_or(0);
             if agreed.is_lost {
                 return Err(failure(
-                    "the host has left the fleet; \"portolan backup restore -lost\" restores its services",
+                    "the host has left the fleet; \"portolan backup restore --lost\" restores its services",
                 ));
             } else if self.plan(&records, request, newest).await?.steps != agreed.steps {
                 return Err(failure(

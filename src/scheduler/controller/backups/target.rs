@@ -151,7 +151,7 @@ impl Backups {
             known.cloned().unwrap_or_else(|| engines::files::hash(self.server.secret().as_bytes()));
         Box::pin(self.try_target(state, &target)).await.map_err(|mut error| {
             if error.fault == Fault::WrongPassword {
-                error = failure("it has backups with another password. Choose another path, or see \"portolan cluster create -restore\"");
+                error = failure("it has backups with another password. Choose another path, or see \"portolan cluster create --restore\"");
             }
             error.context(format!("{} can't be used", target.url))
         })?;

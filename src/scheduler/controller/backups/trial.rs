@@ -55,7 +55,7 @@ impl Backups {
         Ok(match depth {
             TestDepth::Passed => format!("{backup} works: on {host}, {how}."),
             TestDepth::Started => format!(
-                "{backup} starts: on {host}, one copy keeps running on it. Its data is not checked; the key \
+                "{backup} starts: on {host}, one replica keeps running on it. Its data is not checked; the key \
                  \"test\" of x-backup can do that."
             ),
             TestDepth::ReadBack => format!(

@@ -23,7 +23,7 @@ pub(super) enum Unfit<'a> {
     #[error("the container {0} has port 80 or 443")]
     Container(&'a str),
     #[error(
-        "another program has had port 80 or 443; \"portolan ingress set -entry-hosts servers\" tries again"
+        "another program has had port 80 or 443; \"portolan ingress set --entry-hosts servers\" tries again"
     )]
     Occupied,
 }

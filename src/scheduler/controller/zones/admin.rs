@@ -159,11 +159,11 @@ pub(super) fn check_zone(name: &str, zone: &Zone) -> std::result::Result<(), Str
             format!("{name:?} is no name of a zone")
         }
         _ if !(1..=TTL_MAX).contains(&zone.ttl) => {
-            format!("-ttl must be between 1 and {TTL_MAX} seconds")
+            format!("--ttl must be between 1 and {TTL_MAX} seconds")
         }
         _ if key.len() > KEY_BYTES_MAX => format!("the key may have {KEY_BYTES_MAX} bytes"),
         Provider::Exec { program } if !program.starts_with('/') || !is_plain(program) => {
-            "-program takes the absolute path that the program has on each server".to_owned()
+            "--program takes the absolute path that the program has on each server".to_owned()
         }
         Provider::Cloudflare { .. } | Provider::Rfc2136 { .. }
             if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) =>
@@ -173,13 +173,13 @@ pub(super) fn check_zone(name: &str, zone: &Zone) -> std::result::Result<(), Str
         Provider::Cloudflare { endpoint, .. }
             if !is_plain(endpoint) || !protects_token(endpoint) =>
         {
-            "-endpoint takes a URL with https://".to_owned()
+            "--endpoint takes a URL with https://".to_owned()
         }
         Provider::Cloudflare { .. } if zone.ttl < CLOUDFLARE_TTL_MIN => {
-            "Cloudflare needs a -ttl of 60 seconds, or 30 with an enterprise plan".to_owned()
+            "Cloudflare needs a --ttl of 60 seconds, or 30 with an enterprise plan".to_owned()
         }
         Provider::Rfc2136 { server, key_name, .. } if !is_plain(server) || !is_plain(key_name) => {
-            "-server or -key-name is invalid".to_owned()
+            "--server or --key-name is invalid".to_owned()
         }
         _ => return Ok(()),
     };

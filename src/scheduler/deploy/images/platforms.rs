@@ -105,7 +105,7 @@ impl<'a> Context<'a> {
                 .builder()
                 .map(|_| "; list all platforms in `build.platforms`, and pass --build");
             let cure = cure.unwrap_or_default();
-            self.say(job, &format!("not made for {platform}, so such hosts get no copies{cure}"));
+            self.say(job, &format!("not made for {platform}, so such hosts get no replicas{cure}"));
         }
     }
 

@@ -61,17 +61,17 @@ impl Draft<'_> {
         let has_keys = saves_files && is_on(self.service, "x-store");
         let shares_store = self.others().iter().any(|(_, other)| is_on(other, "x-store"));
         if saves_files && !is_on(self.service, "x-primary") {
-            Some("without x-primary, each copy may have only a part of the data; use command")
+            Some("without x-primary, each replica may have only a part of the data; use command")
         } else if saves_files && (!placement.volumes.is_empty() || placement.home.is_some()) {
             Some(
-                "the copies also share a volume or a path, so the primary would be paused too; use command",
+                "the replicas also share a volume or a path, so the primary would be paused too; use command",
             )
         } else if has_keys && shares_store && rule.keys.is_none() {
             Some(
                 "a restore sets the service's keys aside, and other services have x-store too; name its own, as in keys: service/db/",
             )
         } else if !has_keys && rule.keys.is_some() {
-            Some("keys needs x-store and a volume with x-per-copy, and excludes command")
+            Some("keys needs x-store and a volume with x-per-replica, and excludes command")
         } else {
             None
         }
@@ -81,7 +81,7 @@ impl Draft<'_> {
         let (record, placement) = (&self.record, &self.record.placement);
         if record.is_global || placement.stays.is_some() && record.replicas > 1 {
             return Some(
-                "each copy has its own data, and a backup is of one; give each its own service"
+                "each replica has its own data, and a backup is of one; give each its own service"
                     .to_owned(),
             );
         } else if matches!(rule.method, Method::Command(_)) {
@@ -101,7 +101,7 @@ impl Draft<'_> {
         }
         let is_empty =
             !record.has_volumes() && placement.stays.is_none() && placement.home.is_none();
-        is_empty.then(|| "the service has no volume and no writable path".to_owned())
+        is_empty.then(|| "the service has no volume and no writable bind mount".to_owned())
     }
 }
 

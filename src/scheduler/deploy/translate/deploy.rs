@@ -71,7 +71,7 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let Ok(copies) = u32::try_from(copies) else {
-            return Err(self.refuse("deploy.replicas", &format!("it can't have {copies} copies")));
+            return Err(self.refuse("deploy.replicas", &format!("it can't have {copies} replicas")));
         };
         (self.record.replicas, self.record.is_global) = (copies, is_global(self.service));
         let mut networks = self.service.networks.values().flatten();
@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
         match single.into_iter().find(|(_, is_set, _)| *is_set) {
             Some((key, _, what)) if copies > 1 || self.record.is_global => {
                 Err(self
-                    .refuse(key, &format!("{what} allows only one copy; remove it, or run one")))
+                    .refuse(key, &format!("{what} allows only one replica; remove it, or run one")))
             }
             _ => Ok(()),
         }

@@ -136,6 +136,7 @@ impl Draft<'_> {
             self.whole.deployment.volumes.insert(pattern.name(1), volume.clone());
             self.record.placement.copy_volumes.insert(pattern, volume);
         } else if Placeholders::are_in(&name) {
+            // The service's record stores this text, and other words would make a new version of the project.
             self.stay(format!("each copy has its own volume {key}"));
             let what = "its name has a placeholder, so its host is known only while its container \
                         exists, and `down -v` doesn't delete it";

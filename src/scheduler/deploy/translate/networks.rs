@@ -252,7 +252,7 @@ impl Draft<'_> {
         if options.driver.remove(ENCRYPTED).is_some_and(|value| value != "false")
             && !self.context.is_traffic_encrypted
         {
-            let why = "a network can't be encrypted alone; \"portolan secure -traffic\" encrypts all of them";
+            let why = "a network can't be encrypted alone; \"portolan secure --traffic\" encrypts all of them";
             return Err(self.refuse_top(&at("driver_opts"), why));
         }
         let mut network =

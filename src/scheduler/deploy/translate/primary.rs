@@ -70,11 +70,11 @@ impl Draft<'_> {
             ),
             (
                 record.update.parallelism != 1 || record.rollback.parallelism != 1,
-                "replaces one copy at a time; remove parallelism",
+                "replaces one replica at a time; remove parallelism",
             ),
             (
                 record.routes.iter().any(|route| route.options.is_sticky),
-                "leads all requests to one copy; remove sticky",
+                "leads all requests to one replica; remove sticky",
             ),
             (
                 self.service
@@ -82,7 +82,7 @@ impl Draft<'_> {
                     .iter()
                     .any(|port| port.mode != "host" && forwarded(port).is_none()),
                 "leads only fixed ports without an address to the primary, such as 5432:5432; \
-                 give a port mode: host if it shall lead to the copy on its host",
+                 give a port mode: host if it shall lead to the replica on its host",
             ),
         ];
         obstacles.into_iter().find_map(|(holds, why)| holds.then_some(why))

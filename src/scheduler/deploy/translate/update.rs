@@ -108,7 +108,7 @@ impl Draft<'_> {
             self.record.why_exclusive().or(has_ports.then_some("it publishes a fixed port"));
         if let Some(why) = obstacle.filter(|_| order == "start-first") {
             let what =
-                format!("start-first has no effect: the old copy stops first, because {why}");
+                format!("start-first has no effect: the old replica stops first, because {why}");
             self.warn(&format!("{key}.order"), &what);
         }
         Ok(policy)

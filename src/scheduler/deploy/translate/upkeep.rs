@@ -68,7 +68,7 @@ impl Draft<'_> {
             if !self.record.placement.ports.is_empty() {
                 self.warn(
                     &key,
-                    "with a fixed port, x-autoscale can add only one copy on each host",
+                    "with a fixed port, x-autoscale can add only one replica on each host",
                 );
             }
         }
@@ -145,7 +145,7 @@ impl Draft<'_> {
         let volume =
             placement.volumes.first().map(|name| format!("it has storage: the volume {name}"));
         let others = [
-            (record.has_copy_volumes(), "it has storage: a volume for each copy"),
+            (record.has_copy_volumes(), "it has storage: a volume for each replica"),
             (record.is_global, "it is global"),
             (record.cron.is_some(), "it has x-cron"),
             (is_awaited, "another service waits for its end"),
@@ -172,7 +172,7 @@ impl Draft<'_> {
             WrittenAutoscale::deserialize(value)
                 .map_err(|why| format!("write {{ min: 2, max: 20, cpu: 60% }}; {why}"))?;
         if let Some(why) = self.why_fixed() {
-            return Err(format!("the number of its copies can't follow the load, because {why}"));
+            return Err(format!("the number of its replicas can't follow the load, because {why}"));
         }
         let count = |name: &str, value: &Value| {
             let number = text(value).trim().parse::<u32>().ok().filter(|number| *number > 0);

@@ -34,7 +34,7 @@ enum Failure {
     Exited(i64),
     #[error("the handover command can't be run: {0}")]
     Engine(&'static str),
-    #[error("the copy still passes the test of x-primary after the handover command")]
+    #[error("the replica still passes the test of x-primary after the handover command")]
     NoEffect,
 }
 

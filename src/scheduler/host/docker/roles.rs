@@ -139,7 +139,7 @@ impl Docker {
             Ok(commands) => Some(commands),
             Err(_) if local.is_none() && !path.exists() => return,
             Err(error) => {
-                tracing::warn!(container.instance, why = %error.kind(), "cannot read the test of x-primary; restart the copy");
+                tracing::warn!(container.instance, why = %error.kind(), "cannot read the test of x-primary; restart the replica");
                 None
             }
         };
@@ -227,7 +227,7 @@ impl Docker {
         checked.claims_primary = claims_primary;
         let container =
             cache.containers.get(&run.id).map(|observed| observed.container.instance.as_str());
-        tracing::info!(container, ?role, claims_primary, "the role of a copy has changed");
+        tracing::info!(container, ?role, claims_primary, "the role of a replica has changed");
         self.announce(&cache);
         cache.has_news = true;
         self.wake.notify_one();

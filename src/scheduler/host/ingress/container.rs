@@ -57,7 +57,7 @@ pub(super) enum Problem {
     NotReloaded,
     #[error(
         "needs Caddy 2.11 for routes with \"allow\" behind trusted proxies; choose it with \
-         \"portolan ingress set -image\""
+         \"portolan ingress set --image\""
     )]
     OldCaddy,
     #[error("can't write Caddy's files: {0}")]

@@ -80,7 +80,7 @@ pub fn consequences(state: &State, name: &str, number: u32) -> Result<Vec<String
         return Err(NoRestore::MayBeShards(name.to_owned()));
     }
     let mut notes = vec![format!(
-        "{name} starts from copy {number}. The other copies fill from it, and their volumes become old data."
+        "{name} starts from replica {number}. The other replicas fill from it, and their volumes become old data."
     )];
     notes.extend(outdated_keys(state, name)?.map(|prefix| match prefix.as_str() {
         "" => "The project's keys in the store are set aside.".to_owned(),

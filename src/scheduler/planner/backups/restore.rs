@@ -131,7 +131,7 @@ impl Restorer<'_> {
         for mut saved in chosen {
             for (part, _) in &by_id(all, &saved.id, name)?.parts {
                 if !saved.has(part) && !mounted.contains(part) {
-                    plan.notes.push(format!("{part} is left out, because {name} doesn't mount it; -to writes it to a folder."));
+                    plan.notes.push(format!("{part} is left out, because {name} doesn't mount it; --to writes it to a folder."));
                 }
             }
             // Data that several services share is restored once.

@@ -19,26 +19,26 @@ pub enum NoRestore {
         "the last backup is empty or much smaller than earlier ones. \"portolan backup restore {service} {earlier}\" takes the last full one, and the id {last} takes this one"
     )]
     Thin { service: String, last: String, earlier: String },
-    #[error("{0} mounts nothing that this backup has; -to writes it to a folder")]
+    #[error("{0} mounts nothing that this backup has; --to writes it to a folder")]
     NotMounted(String),
     #[error(
-        "{0} is not deployed; run \"compose create\" first, or write the backup to a folder with -to"
+        "{0} is not deployed; run \"compose create\" first, or write the backup to a folder with --to"
     )]
     NotDeployed(String),
     #[error("{0} has no container, or several with data of their own")]
     NoHost(String),
     #[error(
-        "{0} is in no volume or path of the backup; -path takes an absolute path in the container, without \"..\""
+        "{0} is in no volume or path of the backup; --path takes an absolute path in the container, without \"..\""
     )]
     NoPath(String),
-    #[error("-path and -to need the name of one service")]
+    #[error("--path and --to need the name of one service")]
     NeedsService,
-    #[error("the host of {0} is gone, so -path needs -to")]
+    #[error("the host of {0} is gone, so --path needs --to")]
     PathOfLost(String),
-    #[error("the copies of {0} would differ afterwards, so -path needs -to")]
+    #[error("the replicas of {0} would differ afterwards, so --path needs --to")]
     PathOfCopy(String),
     #[error(
-        "{0} has no x-primary, so its other copies may not fill from a restored one; -to writes the backup to a folder"
+        "{0} has no x-primary, so its other replicas may not fill from a restored one; --to writes the backup to a folder"
     )]
     MayBeShards(String),
     #[error(

@@ -176,7 +176,7 @@ fn check_scale(name: &str, service: &Service, count: u32) -> Result<(), Refusal>
             refuse(format!("{name} has x-cron, and runs one container at a time"))
         }
         Some(it @ Autoscale { min, max, .. }) if it.bound(count) != count => refuse(format!(
-            "x-autoscale keeps {name} between {min} and {max} copies; change that, or use \"compose stop\""
+            "x-autoscale keeps {name} between {min} and {max} replicas; change that, or use \"compose stop\""
         )),
         _ => Ok(()),
     }

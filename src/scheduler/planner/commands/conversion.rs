@@ -127,16 +127,16 @@ impl<'a> ServiceChange<'a> {
         let name = self.name;
         if changed.iter().any(|volume| volume.is_to_copies != is_to_copies) {
             return refuse(format!(
-                "{name} both gains and loses x-per-copy; convert one at a time"
+                "{name} both gains and loses x-per-replica; convert one at a time"
             ));
         } else if self.new.replicas > 1 && !is_to_copies {
             return refuse(format!(
-                "the copies of {name} would share one volume; give it one copy"
+                "the replicas of {name} would share one volume; give it one replica"
             ));
         } else if self.new.replicas > 1 && self.new.primary.is_none() {
             return refuse(format!(
-                "without x-primary, the empty copies of {name} could outvote the one with the data; convert it \
-                 with one copy, and add the others as the application says"
+                "without x-primary, the empty replicas of {name} could outvote the one with the data; convert it \
+                 with one replica, and add the others as the application says"
             ));
         }
 

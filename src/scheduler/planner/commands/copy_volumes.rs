@@ -38,13 +38,13 @@ pub(super) fn validate(state: &State, project: &str, record: &Project) -> Result
         let stored = state.projects.get(project).and_then(|old| old.services.get(name));
         if service.has_copy_volumes() && service.replicas > COPIES_WITH_VOLUMES_MAX {
             return refuse(format!(
-                "{name} may have {COPIES_WITH_VOLUMES_MAX} copies with their own volumes"
+                "{name} may have {COPIES_WITH_VOLUMES_MAX} replicas with their own volumes"
             ));
         } else if let Some(number) =
             service.restored_copy.filter(|number| *number > service.replicas)
         {
             return refuse(format!(
-                "only copy {number} of {name} has the restored data; scale when the others have it too"
+                "only replica {number} of {name} has the restored data; scale when the others have it too"
             ));
         }
         // An earlier release has recorded no host for such volumes, so only the container shows that one is lost.
@@ -85,7 +85,7 @@ fn check_names(change: &ServiceChange<'_>) -> Result<(), Refusal> {
 
     if let Some(ChangedVolume { name: volume, .. }) = change.changed_volumes()?.first() {
         return refuse(format!(
-            "x-per-copy of {volume} has changed, so {name} would start without its data. \"portolan compose up -d \
+            "x-per-replica of {volume} has changed, so {name} would start without its data. \"portolan compose up -d \
              --convert\" stops it and takes the data along; --dry-run shows how"
         ));
     }
@@ -101,7 +101,7 @@ fn check_names(change: &ServiceChange<'_>) -> Result<(), Refusal> {
         if is_unused && change.owns(old) && !is_of_another {
             return refuse(format!(
                 "{name} would start on the empty volume {first} while its data is in {old}. Stop it, and copy the \
-                 data with \"portolan volume backup {old} FILE\" and \"portolan volume restore -host HOST {first} \
+                 data with \"portolan volume backup {old} FILE\" and \"portolan volume restore --host HOST {first} \
                  FILE\". Or give the volume its former name in the file"
             ));
         }
@@ -132,8 +132,8 @@ fn check_newest(change: &ServiceChange<'_>) -> Result<(), Refusal> {
         Some(newest) if (1..newest).contains(&new.replicas) && !can_hand_over => {
             let volume = new.volumes_of_copy(newest).next().unwrap_or_default();
             refuse(format!(
-                "the newest data of {name} is in {volume}, so it needs {newest} copies and x-primary. Scale it down \
-                 when it has a primary and a working copy that stays, or give that data up \
+                "the newest data of {name} is in {volume}, so it needs {newest} replicas and x-primary. Scale it down \
+                 when it has a primary and a working replica that stays, or give that data up \
                  with \"portolan volume trust\" and another volume"
             ))
         }

@@ -293,7 +293,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         };
         let to = zones.flat_map(|(_, hosts)| hosts.iter().copied()).find(has_room)?;
         let percent = |host| round.shares(host, round.strain(host).lasting)[at] / 10;
-        let resource = ["processors", "memory"][at];
+        let resource = ["CPUs", "memory"][at];
         Some((to, Imbalance::Load { from, to, resource, percent: [percent(from), percent(to)] }))
     }
 

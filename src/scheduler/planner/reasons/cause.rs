@@ -86,7 +86,7 @@ pub(crate) enum Cause<'a> {
     TookOver(&'a str),
 
     // Autoscaling.
-    #[error("from {from} to {to} copies{}: {}", if *.is_most { ", the most" } else { "" }, Load(*.why))]
+    #[error("from {from} to {to} replicas{}: {}", if *.is_most { ", the most" } else { "" }, Load(*.why))]
     Scaled { from: u32, to: u32, is_most: bool, why: ScalingReason },
 
     // Jobs.
@@ -139,7 +139,7 @@ impl fmt::Display for Load {
                 write!(f, "for {minutes} minutes, the load has needed at most {needed}")
             }
             ScalingReason::Busy(Excess { copies, metric, total, target, is_throttled }) => {
-                let verb = if copies == 1 { "copy uses" } else { "copies use" };
+                let verb = if copies == 1 { "replica uses" } else { "replicas use" };
                 let (total, target) = (amount(metric, total), amount(metric, target));
                 let limit = if is_throttled { "; they are at their limit" } else { "" };
                 write!(f, "{copies} {verb} {total}, and each should use {target}{limit}")
@@ -150,7 +150,7 @@ impl fmt::Display for Load {
 
 fn amount(metric: Metric, value: u64) -> String {
     match metric {
-        Metric::Processors => format!("{}.{:02} processors", value / 1000, value % 1000 / 10),
+        Metric::Processors => format!("{}.{:02} CPUs", value / 1000, value % 1000 / 10),
         Metric::Memory => size::mebibytes(value),
         Metric::Connections => format!("{value} connections"),
     }

@@ -14,11 +14,11 @@ pub(crate) enum Failure<'a> {
     /// Its host can't carry out the order.
     #[error("{container} on {host} {trouble}")]
     Order { container: &'a str, host: &'a str, trouble: Trouble },
-    #[error("no new copy has passed the check of x-primary after the handover of {0}")]
+    #[error("no new replica has passed the check of x-primary after the handover of {0}")]
     NoTakeover(&'a str),
     /// A copy is out of service with its volume.
     #[error(
-        "{host} is down with {volume} (\"portolan volume refill {volume}\" replaces that copy)"
+        "{host} is down with {volume} (\"portolan volume refill {volume}\" replaces that replica)"
     )]
     HostDown { host: &'a str, volume: &'a str },
     /// It has no rollout check, and something is wrong with it.
@@ -40,11 +40,11 @@ pub(crate) enum Awaited<'a> {
     Primary(&'a str),
     #[error("{0} to hand the role of the primary over")]
     Handover(&'a str),
-    #[error("copy {0}, which has the restored data, to become the primary")]
+    #[error("replica {0}, which has the restored data, to become the primary")]
     RestoredCopy(u32),
-    #[error("copy {0}, which has the newest data, to become the primary")]
+    #[error("replica {0}, which has the newest data, to become the primary")]
     NewestCopy(u32),
-    #[error("a copy with data to become the primary, before the empty ones start")]
+    #[error("a replica with data to become the primary, before the empty ones start")]
     FilledCopy,
     #[error("its steps of pre_start")]
     PreStart,
@@ -87,7 +87,7 @@ pub(crate) enum Blocker<'a> {
     Dependency(DependencyFailure<'a>),
     #[error("{0}")]
     Failed(Failure<'a>),
-    #[error("{0}, so the other copies stay as they are")]
+    #[error("{0}, so the other replicas stay as they are")]
     OthersWait(Failure<'a>),
     #[error("{0}, so the update is paused")]
     UpdatePaused(Failure<'a>),
@@ -104,29 +104,29 @@ pub(crate) enum Blocker<'a> {
     Handover { container: &'a str, error: &'a str },
     #[error(
         "the newest data is in {volume}, whose host is down or gone. Bring that host back, or give that data up: \
-         \"portolan volume trust VOLUME\" goes on with the volume of another copy"
+         \"portolan volume trust VOLUME\" goes on with the volume of another replica"
     )]
     NewestAway { volume: String },
     #[error(
         "the newest data was in {volume}, which its host no longer has. \"portolan volume trust VOLUME\" goes on \
-         with the volume of another copy"
+         with the volume of another replica"
     )]
     NewestIsGone { volume: String },
     #[error(
-        "the copy with the newest data, in {volume}, has ended. Mend it, or give that data up: \
-         \"portolan volume trust VOLUME\" goes on with the volume of another copy"
+        "the replica with the newest data, in {volume}, has ended. Fix it, or give that data up: \
+         \"portolan volume trust VOLUME\" goes on with the volume of another replica"
     )]
     NewestHasEnded { volume: String },
     #[error(
-        "the newest data is in {volume}, so it needs {copies} copies to start. Scale it down when it has a primary"
+        "the newest data is in {volume}, so it needs {copies} replicas to start. Scale it down when it has a primary"
     )]
     NewestAboveScale { volume: String, copies: u32 },
     #[error(
-        "no copy with data can run, and {volume} is empty. Bring such a copy back, or restore a backup"
+        "no replica with data can run, and {volume} is empty. Bring such a replica back, or restore a backup"
     )]
     OnlyEmpty { volume: String },
     #[error(
-        "the copy with {volume} passes the test of x-primary, but gets no clients, because another copy has \
+        "the replica with {volume} passes the test of x-primary, but gets no clients, because another replica has \
          newer data. Bring that one back, or give its newer data up with \"portolan volume trust {volume}\""
     )]
     Superseded { volume: String },
@@ -150,7 +150,7 @@ pub(crate) enum Stuck<'a> {
     DeletionWaitsFor(&'a str),
     #[error("{0}")]
     SuccessorFailed(Failure<'a>),
-    #[error("it stays until one of the other copies works")]
+    #[error("it stays until one of the other replicas works")]
     LastThatWorks,
     #[error("it is the run of a job, so it may finish")]
     JobRun,
@@ -173,7 +173,7 @@ pub(crate) enum Immovable<'a> {
     #[error("it has data on {host}: {why}")]
     OwnData { host: &'a str, why: &'a str },
     #[error(
-        "it has data on {host}: {why}; \"portolan node drain -discard-anonymous {host}\" moves it \
+        "it has data on {host}: {why}; \"portolan node drain --discard-anonymous {host}\" moves it \
          without that data"
     )]
     AnonymousData { host: &'a str, why: &'a str },
@@ -203,7 +203,7 @@ pub(crate) enum NoPlace<'a> {
     Pinned(PinReason<'a>),
     #[error("{0}, but {1}")]
     OnlyHostUnfit(WhyHere<'a>, UnfitHost<'a>),
-    #[error("it would start empty, and the hosts of all copies with data are down")]
+    #[error("it would start empty, and the hosts of all replicas with data are down")]
     DataAway,
     /// A host has no room for its container of a global service.
     #[error("{0}")]
@@ -212,7 +212,7 @@ pub(crate) enum NoPlace<'a> {
 
 /// Why a service can't scale by its load.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("{host} sends no measurements of it, so no copy is removed; \"compose stats\" says why")]
+#[error("{host} sends no measurements of it, so no replica is removed; \"compose stats\" says why")]
 pub(crate) struct Unmeasured<'a> {
     pub host: &'a str,
 }

@@ -19,7 +19,7 @@ pub(crate) enum Unfit<'a> {
     Drained,
     #[error("can't be reached by the containers of other hosts (\"portolan status\" says why)")]
     CutOff,
-    #[error("runs a release without x-per-copy, x-primary, x-store or pre_start")]
+    #[error("runs a release without x-per-replica, x-primary, x-store or pre_start")]
     OldRelease,
     #[error("doesn't meet {0}")]
     Constraint(&'a Constraint),
@@ -31,7 +31,7 @@ pub(crate) enum Unfit<'a> {
     OldData(&'a str),
     #[error("has port {}/{} in use by {}", .0.number, .0.protocol, .1)]
     Port(&'a Port, &'a str),
-    #[error("has too few processors left to reserve")]
+    #[error("has too few CPUs left to reserve")]
     Processors,
     #[error("has too little memory left to reserve")]
     Memory,
@@ -137,7 +137,7 @@ pub(crate) enum PinReason<'a> {
     LostVolume { volume: &'a str, host: &'a str },
     #[error(
         "volume {volume} was on {host}, which has left the fleet; \"portolan volume refill {volume}\" starts the \
-         copy empty, so that it fills from the others, and \"portolan volume restore\" brings a backup"
+         replica empty, so that it fills from the others, and \"portolan volume restore\" brings a backup"
     )]
     LostCopy { volume: &'a str, host: &'a str },
     #[error(
@@ -224,9 +224,9 @@ pub(crate) enum Preference<'a> {
 pub(crate) enum Imbalance<'a> {
     #[error("{from} uses {} % of its {resource}, and {to} {} %", .percent[0], .percent[1])]
     Load { from: &'a str, to: &'a str, resource: &'static str, percent: [u64; 2] },
-    #[error("its copies are not even over {}", join(.0))]
+    #[error("its replicas are not even over {}", join(.0))]
     Zones(&'a [Attribute]),
-    #[error("{from} has {} copies of {service}, and {to} has {}", .copies[0], .copies[1])]
+    #[error("{from} has {} replicas of {service}, and {to} has {}", .copies[0], .copies[1])]
     Copies { from: &'a str, to: &'a str, service: &'a str, copies: [u32; 2] },
     #[error("{from} runs {} containers, and {to} runs {}", .containers[0], .containers[1])]
     Containers { from: &'a str, to: &'a str, containers: [u32; 2] },

@@ -103,7 +103,7 @@ fn an_older_volume_with_the_new_name_is_never_taken_for_the_data() {
 fn a_conversion_that_could_lose_data_is_refused_before_anything_stops() {
     let mut shared = single();
     shared["db"]["replicas"] = 3.into();
-    assert!(plan(&deployed(), &shared).unwrap_err().contains("give it one copy"));
+    assert!(plan(&deployed(), &shared).unwrap_err().contains("give it one replica"));
 
     let mut fleet = deployed();
     fleet.cut(&[&places(&fleet)[&1]], 600);
@@ -111,7 +111,7 @@ fn a_conversion_that_could_lose_data_is_refused_before_anything_stops() {
 
     let mut shards = Fleet::new(3);
     shards.up(&database(3));
-    assert!(plan(&shards, &single()).unwrap_err().contains("no copy is known to have all data"));
+    assert!(plan(&shards, &single()).unwrap_err().contains("no replica is known to have all data"));
 
     let mut fleet = Fleet::new(3);
     fleet.up(&json!({"db": single()["db"], "reports": single()["db"]}));

@@ -130,7 +130,7 @@ fn an_empty_twin_is_a_problem_and_never_takes_the_place_of_a_lost_volume() {
         };
         add_twin(&mut fleet);
         let problems = Summary::of(&fleet.state).problems.concat();
-        assert_eq!(problems.contains("\"portolan volume rm -host h2 data\""), twin == "h2");
+        assert_eq!(problems.contains("\"portolan volume rm --host h2 data\""), twin == "h2");
         fleet.remove_host("h1");
         fleet.add_namesake("h1");
         add_twin(&mut fleet);

@@ -72,7 +72,7 @@ fn an_old_report_of_the_stopped_primary_starts_no_replica() {
 
     fleet.submit(&Change::Start([].into()));
     assert_eq!(plan_only(&mut fleet), [0; 0]);
-    assert!(fleet.progress().waiting["db"].contains("copy 3"));
+    assert!(fleet.progress().waiting["db"].contains("replica 3"));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_scale_is_refused_if_no_copy_that_stays_could_take_over() {
     let mut fleet = deployed();
     fleet.report("p-db-1").health = Some(Health::Unhealthy);
     plan_only(&mut fleet);
-    assert!(fleet.refusal(&scale(1)).contains("a working copy that stays"));
+    assert!(fleet.refusal(&scale(1)).contains("a working replica that stays"));
     fleet.submit(&scale(2));
 }
 
@@ -216,9 +216,9 @@ fn no_scale_and_no_file_leaves_the_newest_volume_out() {
         assert!(fleet.refusal(&Fleet::deployment(file)).contains("data-3"));
     }
     fleet.change(&Change::Stop([].into()));
-    assert!(fleet.refusal(&scale(2)).contains("needs 3 copies"));
+    assert!(fleet.refusal(&scale(2)).contains("needs 3 replicas"));
     fleet.change(&DOWN);
-    assert!(fleet.refusal(&Fleet::deployment(&replicating(1))).contains("needs 3 copies"));
+    assert!(fleet.refusal(&Fleet::deployment(&replicating(1))).contains("needs 3 replicas"));
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn a_stop_that_overtakes_a_handover_starts_no_replica_alone() {
     fleet.change(&Change::Stop([].into()));
     fleet.change(&Change::Start([].into()));
     assert_eq!(fleet.ordered(Wanted::Run), [""; 0]);
-    assert!(fleet.progress().blocked["db"].contains("needs 3 copies"));
+    assert!(fleet.progress().blocked["db"].contains("needs 3 replicas"));
 }
 
 #[test]

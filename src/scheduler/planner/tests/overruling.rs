@@ -11,7 +11,7 @@ fn a_drain_gives_up_anonymous_volumes_only_if_it_is_told_to() {
     let stays = |kind| json!({"placement": {"stays": "has data", "stays_for": kind}});
     fleet.up(&json!({"cache": stays("anonymous"), "files": stays("named")}));
     fleet.drain("h1");
-    let flag = "\"portolan node drain -discard-anonymous h1\"";
+    let flag = "\"portolan node drain --discard-anonymous h1\"";
     assert_eq!(
         ["p-cache-1", "p-files-1"].map(|name| fleet.progress().stuck[name].contains(flag)),
         [true, false]

@@ -351,7 +351,7 @@ fn placement_follows_each_rule() {
         (
             json!({"replicas": 4, "placement": {"reserved": {"millicpus": 2500}}}),
             "h1 h2 h4",
-            "too few processors",
+            "too few CPUs",
         ),
         (json!({"replicas": 3, "placement": {"packs": true}}), "h2 h2 h2", ""),
         (json!({"replicas": 3}), "h1 h3 h4", ""),

@@ -213,7 +213,7 @@ fn an_overloaded_host_gives_a_copy_and_gets_it_back_only_when_it_has_room() {
         ("h2 h2".to_owned(), 2)
     );
     let reason = &watched.fleet.state.journals["p"].entries[1].reason;
-    assert!(reason.contains("h1 uses 8") && reason.contains("% of its processors"), "{reason}");
+    assert!(reason.contains("h1 uses 8") && reason.contains("% of its CPUs"), "{reason}");
     watched.pass(3600, 0);
     assert_eq!(
         (watched.fleet.hosts("busy"), watched.fleet.journal().len()),

@@ -91,7 +91,7 @@ fn copies_come_at_once_and_go_after_two_quiet_minutes() {
         loaded.fleet.state.journals["p"].entries.iter().map(|entry| &entry.reason).collect();
     assert_eq!(
         reasons[0],
-        "from 2 to 10 copies: 2 copies use 6.00 processors, and each should use 0.60 processors"
+        "from 2 to 10 replicas: 2 replicas use 6.00 CPUs, and each should use 0.60 CPUs"
     );
     assert_eq!((reasons.len(), loaded.fleet.hosts("web").len()), (3, "h1 h2".len()));
 }

@@ -27,7 +27,7 @@ fn deployed(service: &Value) -> (Fleet, String) {
 #[test]
 fn each_effect_has_the_line_that_prevents_it() {
     let replicates =
-        "outage: a service that replicates its data, with \"x-per-copy: true\" on its volume";
+        "outage: a service that replicates its data, with \"x-per-replica: true\" on its volume";
     for (service, expected) in [
         (json!({}), &["pause: deploy: {replicas: 2}"][..]),
         (json!({"replicas": 2}), &[]),

@@ -120,7 +120,7 @@ pub(super) fn locate(state: &State, volume: &str) -> Result<Option<String>> {
     let mut hosts = state.hosts.keys().filter(is_there);
     match (hosts.next(), hosts.next()) {
         (Some(one), Some(other)) => refuse(format!(
-            "both {one} and {other} have a volume {volume}; choose with -host, or for a move remove one"
+            "both {one} and {other} have a volume {volume}; choose with --host, or for a move remove one"
         )),
         (only, _) => Ok(only.cloned()),
     }
@@ -168,7 +168,7 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     transfer.from = match (&global, &host) {
         (Some(user), _) if kind == Kind::Move || host.is_none() => {
             let (name, advice) =
-                (user.service, if host.is_none() { "; choose with -host" } else { "" });
+                (user.service, if host.is_none() { "; choose with --host" } else { "" });
             return refuse(format!("{name} is global, so each host has its own {first}{advice}"));
         }
         (Some(_), _) => host.clone(),
@@ -182,7 +182,9 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
         (_, None) if kind != Kind::Restore => {
             return Err(Refusal::NotFound(format!("no host has a volume {first}")));
         }
-        (None, _) => return refuse(format!("no host has a volume {first}; choose one with -host")),
+        (None, _) => {
+            return refuse(format!("no host has a volume {first}; choose one with --host"));
+        }
         (Some(to), _) => to,
     };
     check_hosts(state, &transfer)?;
@@ -210,11 +212,11 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
     match transfer.kind {
         Kind::Backup if from != to => refuse(format!("the users of {names} have it on {from}")),
         Kind::Restore if from != to && !transfer.replaces => {
-            refuse(format!("{names} is on {from}; -replace takes the restored one in its place"))
+            refuse(format!("{names} is on {from}; --replace takes the restored one in its place"))
         }
         Kind::Move if from == to => refuse(format!("{names} is on {to} already")),
         Kind::Move if state.standing(from) != Standing::Up => refuse(format!(
-            "{names} is on {from}, which is down; \"volume restore -host {to} -replace\" brings a backup there"
+            "{names} is on {from}, which is down; \"volume restore --host {to} --replace\" brings a backup there"
         )),
         Kind::Move => transfer.volumes.iter().try_for_each(|name| {
             if locate(state, name)?.as_ref() != Some(from) {
@@ -223,7 +225,7 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
                 ))
             } else if state.has_volume(to, name) {
                 refuse(format!(
-                    "{to} has another {name}; \"volume rm -host {to} {name}\" deletes it"
+                    "{to} has another {name}; \"volume rm --host {to} {name}\" deletes it"
                 ))
             } else {
                 Ok(())
@@ -241,7 +243,7 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
         }
         if transfer.kind == Kind::Restore && user.runs && !transfer.replaces {
             return refuse(format!(
-                "{service} runs with {names}; -replace stops it for the restore"
+                "{service} runs with {names}; --replace stops it for the restore"
             ));
         }
     }

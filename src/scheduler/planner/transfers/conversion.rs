@@ -51,9 +51,9 @@ fn source_copy(state: &State, conversion: &Conversion) -> Result<u32, Refusal> {
     let numbers: Vec<_> = data.filled.keys().copied().collect();
     match (data.newest(), numbers.as_slice()) {
         (Some(number), _) | (None, &[number]) => Ok(number),
-        (None, []) => refuse("no copy is known to have data".to_owned()),
+        (None, []) => refuse("no replica is known to have data".to_owned()),
         (None, _) => refuse(
-            "no copy is known to have all data. Let one become the primary, or name its volume with \
+            "no replica is known to have all data. Let one become the primary, or name its volume with \
              \"portolan volume trust\""
                 .to_owned(),
         ),

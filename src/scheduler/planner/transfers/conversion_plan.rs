@@ -50,7 +50,7 @@ pub fn assume_converted(
     {
         return refuse(format!(
             "no data is found for {volume}, so it would start empty. A volume has to keep its name in the file \
-             when it gains or loses x-per-copy; \"portolan volume ls\" lists them"
+             when it gains or loses x-per-replica; \"portolan volume ls\" lists them"
         ));
     }
     Ok(plans)

@@ -46,14 +46,14 @@ pub(super) fn refill(
         if is_newest || !can_refill(state, project, (name, service), number) {
             let lack = if service.primary.is_some() { "is the primary" } else { "works" };
             return refuse(format!(
-                "no other copy of {name} {lack}, so {volume} may be the last one with the data; \
-                 bring another copy back, go on with one by \"portolan volume trust\", or restore a backup"
+                "no other replica of {name} {lack}, so {volume} may be the last one with the data; \
+                 bring another replica back, go on with one by \"portolan volume trust\", or restore a backup"
             ));
         }
         volumes.extend(service.volumes_of_copy(number));
     }
     if volumes.is_empty() {
-        return refuse(format!("{volume} is not the volume of one copy of a deployed service"));
+        return refuse(format!("{volume} is not the volume of one replica of a deployed service"));
     }
 
     // An administrator may have restored or forgotten the others.
@@ -67,7 +67,7 @@ pub(super) fn refill(
         if !replaces {
             let host = &record.host;
             return refuse(format!(
-                "{host} is up; -yes sets {volume} aside there, and fills it anew"
+                "{host} is up; --yes sets {volume} aside there, and fills it anew"
             ));
         }
 
@@ -83,7 +83,7 @@ pub(super) fn trust(state: &State, volume: &str, mut update: Update) -> Result<U
     check_volume(state, volume)?;
     let Some(record) = state.volumes.get(volume).filter(|record| record.exists(state, volume))
     else {
-        return Err(Refusal::NotFound(format!("no copy has a volume {volume}")));
+        return Err(Refusal::NotFound(format!("no replica has a volume {volume}")));
     };
 
     let mut volumes = BTreeSet::from([volume.to_owned()]);

@@ -136,7 +136,7 @@ fn check_service(
     if let Some(why) = stays.filter(|_| is_there && !state.discards_anonymous(from)) {
         return refuse(format!(
             "{name} needs the home host, but has other data on {from}: {why}; give it a named volume \
-             for that, or give the data up with \"portolan node drain -discard-anonymous {from}\""
+             for that, or give the data up with \"portolan node drain --discard-anonymous {from}\""
         ));
     }
     let bound = template.volumes.iter().find(|(_, volume)| folder_of(&volume.options).is_some());
@@ -182,7 +182,7 @@ fn add_volumes(
             let why = if !is_same || state.standing(host) != Standing::Up {
                 format!(
                     "it is missing with its host {host}, and its users wait for \"portolan volume \
-                     restore -host {} -replace\" or \"portolan volume forget\"",
+                     restore --host {} --replace\" or \"portolan volume forget\"",
                     project.home
                 )
             } else {

@@ -22,9 +22,9 @@ pub struct DataCopy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum NoCopy {
-    #[error("no copy is ready for the command")]
+    #[error("no replica is ready for the command")]
     NotReady,
-    #[error("no copy is a working primary, so none is known to have the present data")]
+    #[error("no replica is a working primary, so none is known to have the present data")]
     NoPrimary,
     #[error("no replica is healthy, and a pause of the primary could cause a failover")]
     NoReplica,

@@ -110,7 +110,7 @@ fn problem(state: &State, name: &str, job: &Job, now: u64) -> Option<Problem> {
 pub fn doubts(service: &str, last: &Saved) -> Option<String> {
     let why = last.warning()?;
     Some(format!(
-        "may lack data: {why}. If nothing is missing, run \"portolan backup now -accept {service}\""
+        "may lack data: {why}. If nothing is missing, run \"portolan backup now --accept {service}\""
     ))
 }
 

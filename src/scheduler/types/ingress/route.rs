@@ -222,7 +222,7 @@ pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), 
         } else if needs_zone && !has_zone_for_challenge(&state.ingress.zones, host) {
             return Err(format!(
                 "the wildcard {host} of {service} needs your own certificate, tls: {{ cert_file, key_file }}, \
-                 or its zone: see \"portolan ingress dns add -help\""
+                 or its zone: see \"portolan ingress dns add --help\""
             ));
         } else if let Some((other, its)) = owners.insert((host, path), (name, service)) {
             return Err(format!(

@@ -126,7 +126,7 @@ impl fmt::Display for Obstacle {
                 )
             }
             Self::NoPrimary { service } => {
-                write!(f, "{service} has no primary: no copy passes the check of x-primary")
+                write!(f, "{service} has no primary: no replica passes the check of x-primary")
             }
             Self::TimedOut => {
                 f.write_str("the containers are not ready within the time of --wait-timeout")

@@ -129,7 +129,7 @@ fn a_command_ends_when_its_expectation_is_met_or_an_obstacle_has_lasted() {
         (
             &wait,
             "0 elects+starting, 1 elects, 120000 elects, 120001 elects",
-            "web has no primary: no copy passes the check of x-primary",
+            "web has no primary: no replica passes the check of x-primary",
         ),
         (&up, "0 down, 4999 down, 5000 down", "web-1: h1 is down"),
         (&up, "0 unplaced", "web-2 has no place: no host fits"),

@@ -17,7 +17,7 @@ pub enum LinkDenied {
     StaysInside,
     /// The cluster limits its local users, and the caller has proved no more than these.
     #[error(
-        "Permission denied: from another datacenter, this needs a token after \"portolan secure -acl\". Or use sudo there"
+        "Permission denied: from another datacenter, this needs a token after \"portolan secure --acl\". Or use sudo there"
     )]
     OfOperators,
     /// The HTTP API of this datacenter would not accept the part with this name.

@@ -31,7 +31,7 @@ impl Table {
                     self.only_here(&token.grants, &token.roles).filter(|_| !token.is_local)
                 {
                     return Destination::Invalid(format!(
-                        "{} exists only in this datacenter, so the token has to be local: add -local",
+                        "{} exists only in this datacenter, so the token has to be local: add --local",
                         quoted(name)
                     ));
                 }

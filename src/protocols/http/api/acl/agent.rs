@@ -179,6 +179,6 @@ async fn dns_problem(acl: &Resolver) -> Option<String> {
         Err(denied) => format!("is refused ({denied})"),
     };
     Some(format!(
-        "DNS finds no service, because its token {why}. Set acl.tokens.dns, or run \"portolan secure -acl\""
+        "DNS finds no service, because its token {why}. Set acl.tokens.dns, or run \"portolan secure --acl\""
     ))
 }

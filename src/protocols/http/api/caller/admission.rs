@@ -109,7 +109,7 @@ fn may_deploy(call: &Call) -> Result<(), Failure> {
         }
         (true, false) if guards.is_tls => {
             return Err(Failure::needs_admin_socket(
-                "Tokens don't count until \"portolan secure -acl\", so this needs the admin socket of a server",
+                "Tokens don't count until \"portolan secure --acl\", so this needs the admin socket of a server",
             ));
         }
         _ => return guards.fleet().map(drop),

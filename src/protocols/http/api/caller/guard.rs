@@ -21,7 +21,7 @@ const OF_PROXIES: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip
 #[derive(Debug, Error)]
 pub(super) enum Denied {
     #[error(
-        "only a client that connects to 127.0.0.1 may attach containers: add that address to -client"
+        "only a client that connects to 127.0.0.1 may attach containers: add that address to --client"
     )]
     Remote,
     #[error("a health check, a watch or a proxy may not attach containers")]

@@ -37,7 +37,7 @@ pub(crate) async fn require_operator(call: &Call) -> Result<(), Failure> {
         Err(Denied::User(user)) => format!("user {user} is neither: use sudo"),
         Err(Denied::Indirect) => "a health check, a watch or a proxy is neither".to_owned(),
         Err(Denied::Remote | Denied::Unknown(_)) => {
-            "the caller is no known user of this host: use sudo there, or a token after \"portolan secure -acl\"".to_owned()
+            "the caller is no known user of this host: use sudo there, or a token after \"portolan secure --acl\"".to_owned()
         }
     };
     let text = format!("Permission denied: this needs root or a user of Docker, and {why}");

@@ -49,7 +49,7 @@ impl Guards {
         match (&self.replica, self.is_admin_socket) {
             (Some(replica), true) => Ok(replica),
             (Some(_), false) => Err(Failure::needs_admin_socket(
-                "This needs the admin socket. Run the command with sudo, and without -http-addr and \
+                "This needs the admin socket. Run the command with sudo, and without --http-addr and \
                  CONSUL_HTTP_ADDR",
             )),
             (None, _) => Err(Failure::needs_admin_socket(

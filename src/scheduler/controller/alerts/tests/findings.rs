@@ -115,7 +115,7 @@ fn a_host_is_down_unless_it_is_upgraded_or_drained() {
     assert_eq!(watch.look(&fleet.state), both);
     assert_eq!(
         watch.open[1].text,
-        format!("db of p has 0 of 1 copies: p-db-1 waits for its host {host}")
+        format!("db of p has 0 of 1 replicas: p-db-1 waits for its host {host}")
     );
     fleet.drain(&host);
     assert_eq!(watch.look(&fleet.state), both, "a drain doesn't bring it back");

@@ -102,14 +102,14 @@ fn the_forecast_for_a_site_depends_on_its_hosts_its_zone_and_the_quorum() {
     assert_eq!(effects(with_zone(), 3), [site(Harm::Pauses, "")]);
     assert_eq!(
         effects(servers(), 3),
-        [site(Harm::Stops, "portolan ingress dns add -provider NAME -addresses ZONE")]
+        [site(Harm::Stops, "portolan ingress dns add --provider NAME --addresses ZONE")]
     );
 
     let mut at_home = servers();
     at_home.ingress.settings = None;
     assert_eq!(
         effects(at_home, 3),
-        [site(Harm::Stops, "portolan ingress set -entry-hosts servers")]
+        [site(Harm::Stops, "portolan ingress set --entry-hosts servers")]
     );
 
     let without_quorum = effects(with_zone(), 2);

@@ -23,7 +23,7 @@ fn what_the_fleet_cannot_do_is_refused_with_file_and_line() {
         ("x-swarm: maybe", "", 3, "must be true or false"),
         ("volumes: [{type: npipe, source: x, target: /y}]", "", 3, "npipe"),
         ("x-singleton: maybe", "", 3, "x-singleton must be true or false"),
-        ("x-singleton: true, scale: 2", "", 3, "x-singleton allows only one copy"),
+        ("x-singleton: true, scale: 2", "", 3, "x-singleton allows only one replica"),
         ("x-store: {}", "", 3, "x-store must be true or false"),
         ("x-store: true, network_mode: host", "", 3, "remove network_mode: host"),
         ("x-store: true, network_mode: 'service:b'", "  b: {image: box}", 3, "remove network_mode: service:b"),

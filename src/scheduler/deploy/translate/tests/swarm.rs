@@ -66,7 +66,7 @@ fn an_encrypted_network_needs_encrypted_traffic() {
     let folder = Folder::new();
     let networks = "networks: {n: {driver_opts: {encrypted: ''}}}";
     let refusal = folder.translate("networks: [n]", networks, &at_home()).unwrap_err();
-    assert!(refusal.message.contains("secure -traffic"), "{refusal}");
+    assert!(refusal.message.contains("secure --traffic"), "{refusal}");
     let encrypted = Context { is_traffic_encrypted: true, ..at_home() };
     assert!(folder.translate("networks: [n]", networks, &encrypted).is_ok());
 }

@@ -29,9 +29,9 @@ pub(crate) enum ArchiveError {
     Outside(String),
     #[error("{0} is below a link or a file, so it may lead outside the volume")]
     BelowLink(String),
-    #[error("the link {0} leads outside the volume; -trust accepts such links, and follows none")]
+    #[error("the link {0} leads outside the volume; --trust accepts such links, and follows none")]
     OutsideLink(String),
-    #[error("{0} is a device; -trust accepts devices")]
+    #[error("{0} is a device; --trust accepts devices")]
     Device(String),
     #[error("{0} is not in the folder {1}, which must have all entries of the archive")]
     OutsideFolder(String, String),

@@ -112,7 +112,7 @@ pub(super) fn install_around(path: &Path, spared: &BTreeSet<String>) -> Result<O
         }
         if real.metadata()?.dev() != path.metadata()?.dev() {
             return Err(VolumeError(format!(
-                "{} is on another disk, so it can't stay in place; use -path or -to",
+                "{} is on another disk, so it can't stay in place; use --path or --to",
                 real.display()
             )));
         }
@@ -158,7 +158,7 @@ pub(super) fn below(folder: &Path, name: &Path) -> Result<PathBuf> {
     for step in name {
         path.push(step);
         if name.is_absolute() || step == ".." || path.is_symlink() {
-            return Err(VolumeError(format!("{} is a symbolic link; use -to", path.display())));
+            return Err(VolumeError(format!("{} is a symbolic link; use --to", path.display())));
         }
     }
     Ok(path)

@@ -186,7 +186,7 @@ impl Working<'_> {
         }
         let engine = &self.shelf.engine;
         let container = Container::of(engine, &order.data).await?;
-        let container = container.ok_or_else(|| failure("the copy has no container"))?;
+        let container = container.ok_or_else(|| failure("the replica has no container"))?;
         let config = engine.inspect_container(container.id(), None).await?.config;
         let words = words_of(&config.and_then(|config| config.healthcheck).unwrap_or_default());
         if words.is_empty() {

@@ -48,7 +48,7 @@ impl Working<'_> {
             sources.insert(part.clone(), source);
         }
         if sources.is_empty() {
-            Err(failure("the service has no volume and no writable path"))
+            Err(failure("the service has no volume and no writable bind mount"))
         } else {
             Ok(sources)
         }

@@ -132,7 +132,7 @@ impl Replica {
         let servers = self.status().servers;
         if let Some(lost) = servers.iter().find(|it| !nodes.iter().any(|node| node.id == it.id)) {
             return Err(ManageError::Refused(format!(
-                "server {} is no member. Start it, or see \"portolan operator raft remove-peer -help\"",
+                "server {} is no member. Start it, or see \"portolan operator raft remove-peer --help\"",
                 lost.name
             )));
         }

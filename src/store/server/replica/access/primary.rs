@@ -27,8 +27,8 @@ const LOOKUP_ATTEMPTS: usize = 3;
 /// Maximum number of batches for one lookup.
 const LOOKUP_BATCHES_MAX: usize = 64;
 
-const FOR_THIS_DATACENTER: &str = "A token with -local needs no primary, and neither does a policy that is made with \
-    sudo and has only this datacenter as -valid-datacenter";
+const FOR_THIS_DATACENTER: &str = "A token with --local needs no primary, and neither does a policy that is made with \
+    sudo and has only this datacenter as --valid-datacenter";
 
 /// The primary datacenter in this server's configuration.
 pub(super) struct Primary {

@@ -189,6 +189,6 @@ impl Inner {
 fn no_bootstrap(primary: &str) -> Told {
     Told::Invalid(format!(
         "ACL support disabled for bootstrap: the first token is made in the primary datacenter, {primary}. For a token \
-         of this datacenter, run \"portolan acl token create -local -policy-name global-management\" with sudo on a server"
+         of this datacenter, run \"portolan acl token create --local --policy-name global-management\" with sudo on a server"
     ))
 }
