@@ -1,4 +1,4 @@
-//! The routines of `docs/etcd-recipes.md`.
+//! The routines of `docs/etcd.md`.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -11,7 +11,7 @@ use super::run::{self, Counter, Routine, insist, recipe};
 use crate::etcd::command::process::{Member, initial_cluster};
 use crate::etcd::harness::Release;
 
-const PAGE: &str = include_str!("../../docs/etcd-recipes.md");
+const PAGE: &str = include_str!("../../docs/etcd.md");
 
 #[tokio::test]
 async fn routines_keep_one_cluster_and_its_writes() {
@@ -35,7 +35,7 @@ async fn follow(heading: &str, member: &Member, other: &Member, cluster: &str) {
 }
 
 async fn add(member: &mut Member, other: &Member, cluster: &str) {
-    follow("A member is lost", member, other, cluster).await;
+    follow("Replace a lost member", member, other, cluster).await;
     member.start(&[cluster, "--initial-cluster-state=existing"]).is_ready().await;
 }
 
@@ -131,7 +131,7 @@ impl run::Member for Member {
                     a.stop(Signal::TERM).await;
                 } else {
                     a.stop(Signal::TERM).await;
-                    follow("From a stopped member", a, a, &all).await;
+                    follow("Back up a stopped member", a, a, &all).await;
                 }
                 counter.raise(b).await;
                 tokio::join!(b.stop(Signal::KILL), c.stop(Signal::KILL));

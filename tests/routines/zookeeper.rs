@@ -1,4 +1,4 @@
-//! The routines of `docs/zookeeper-recipes.md`.
+//! The routines of `docs/zookeeper.md`.
 
 use std::net::Ipv4Addr;
 
@@ -8,7 +8,7 @@ use super::run::{self, Counter, Routine, insist, recipe};
 use crate::harness::until;
 use crate::zookeeper::process::{LIMIT, Server, participants};
 
-const PAGE: &str = include_str!("../../docs/zookeeper-recipes.md");
+const PAGE: &str = include_str!("../../docs/zookeeper.md");
 const NODE: &str = "/counter";
 
 #[tokio::test]
@@ -109,7 +109,7 @@ impl run::Member for Server {
             Routine::WipeOne => {
                 a.kill().await;
                 counter.raise(b).await;
-                follow("A server is lost", a, a).await;
+                follow("Replace a lost server", a, a).await;
                 a.start(&all);
             }
             Routine::WipeMajority => {
@@ -120,7 +120,7 @@ impl run::Member for Server {
                 c.wipe().start(&all).logs("waits until the ensemble adds it").await;
                 a.logs("create the file `force-new-ensemble`").await;
                 counter.allow(saved);
-                follow("The majority is lost", a, a).await;
+                follow("Recover from quorum loss", a, a).await;
             }
             Routine::Force => {
                 stop_all(servers, counter).await;
@@ -130,7 +130,7 @@ impl run::Member for Server {
             Routine::RestoreBackup => {
                 follow("Back up", b, b).await;
                 a.stop().await;
-                follow("From a stopped server", a, a).await;
+                follow("Back up a stopped server", a, a).await;
                 a.start(&all);
                 for source in [&*a, &*b] {
                     counter.raise(c).await;
@@ -140,10 +140,10 @@ impl run::Member for Server {
             }
             Routine::RestoreFolder => {
                 stop_all(servers, counter).await;
-                follow("Copy the folders", &servers[0], &servers[0]).await;
+                follow("Archive the data directory", &servers[0], &servers[0]).await;
                 counter.allow(saved);
                 for index in 0..3 {
-                    follow("Restore a copy of the folders", &servers[index], &servers[0]).await;
+                    follow("Restore an archive", &servers[index], &servers[0]).await;
                     servers[index].start(&all);
                 }
             }

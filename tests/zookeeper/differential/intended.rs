@@ -7,7 +7,21 @@
 //! - The reply to a ping may overtake others, so that a slow write doesn't look like a dead server.
 //! - `/zookeeper/config` lists our servers. Its versions never change, because it is not stored.
 //!
-//! `docs/zookeeper.md` also has the limits, and the differences that take time, load or a failure to appear.
+//! These are minor, or take time, load or a failure to appear:
+//!
+//! - A silent session ends about a second after its timeout. ZooKeeper rounds up to its next tick.
+//! - Elections and pauses prolong a silent session at most 16 times in a row, so that a dead client loses its locks.
+//! - A server closes a connection if it can't learn the outcome of a write. The client reconnects with its session.
+//! - A server answers a ping only if the session is sure to last for two thirds of its timeout. So the client of an
+//!   isolated server notices the problem before it loses its locks.
+//! - The upper half of a zxid doesn't count elections. A reconnection uses up a zxid, and a restore raises the zxid.
+//! - A client gets no event for a node that it may not read, as with Debian's ZooKeeper 3.8.0. Apache's 3.8.0 sends it.
+//! - Children are listed in the order of their names.
+//! - A TTL node ends on time, and a container a minute after its last child. ZooKeeper looks for both once a minute.
+//! - With `ports.zookeeper`, `/zookeeper/config` has no client addresses, so Curator keeps those that it was given.
+//!
+//! `docs/zookeeper.md` has the limits, and the differences that an operator meets. The differences in the four-letter
+//! words are in the opening comment of `src/protocols/zookeeper/api/words/mod.rs`.
 
 use zookeeper_proto::{CreateKind, Op, Request};
 

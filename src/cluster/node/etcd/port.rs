@@ -1,6 +1,9 @@
 //! Opens `ports.etcd` when every server has etcd's keyspaces, and reports who can use it.
 //!
 //! Until then connections are refused, so that a client with several addresses tries the next one.
+//!
+//! The port has its own TLS options, because otherwise every certificate for Consul's API would give access to etcd's keys. If
+//! a changed TLS file is damaged, the previous files stay in use, and the agent warns. Open connections are not checked again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,9 @@
 //! Opens `ports.zookeeper` when every server has the tree, and reports who can use it.
 //!
 //! Until then connections are refused, so that a client with several addresses tries the next one.
+//!
+//! An agent that is not a server refuses to start with this port. In a secure cluster it only warns, because hosts change roles
+//! there.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

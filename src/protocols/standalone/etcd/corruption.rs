@@ -1,4 +1,12 @@
 //! Compares this member's data with that of the others: at its start, and regularly while it leads.
+//!
+//! These comparisons are etcd's, and come on top of the checks that every server runs. With `--initial-corrupt-check`, a member
+//! that has caught up exits if more of the others contradict it than confirm it. It goes on as soon as a majority agrees. With
+//! `--corrupt-check-time` or `--compact-hash-check-enabled`, a difference raises the alarm `CORRUPT`, which refuses writes, and
+//! the leader logs which member differs from it.
+//!
+//! Only hashes of the same revision and the same compaction are compared. A member that doesn't answer within five seconds is
+//! skipped.
 
 use std::sync::Arc;
 use std::time::Duration;

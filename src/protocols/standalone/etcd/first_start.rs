@@ -1,4 +1,8 @@
 //! Finds the id and the roster of a member: in its folder, in etcd's, in the flags, or at other members.
+//!
+//! Members that were restored from different snapshots never connect. If a majority forms the cluster, a member with another
+//! snapshot exits and explains how to join. If that member has run in the cluster before, it keeps waiting instead, because the
+//! operator may be restoring one member after the other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Tells a member's folder from a copy of it, and carries out `--force-new-cluster`.
+//!
+//! Without that flag, a copy at a new peer URL waits until the original cluster calls it there, as after `etcdctl member
+//! update`.
 
 use etcd_api::{Address, Member, Url};
 use futures::StreamExt as _;

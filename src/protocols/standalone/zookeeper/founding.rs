@@ -6,6 +6,11 @@
 //! With `db.autocreate=false`, the same holds for a server without the file `initialize`.
 //!
 //! A standalone server has no port for other servers. So the founders also ask the absent ones as clients.
+//!
+//! A majority of founders waits five seconds for the rest. A server removes the file `initialize` when it has joined an
+//! ensemble, and one that is added or replaced later needs no such file. Unlike in ZooKeeper, this guard also covers a
+//! standalone server. If an empty majority founds a new ensemble by accident, the old servers keep their data, serve no
+//! clients, and log `it belongs to another ensemble`.
 
 use std::io;
 use std::time::Duration;

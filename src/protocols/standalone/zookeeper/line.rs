@@ -1,4 +1,11 @@
 //! The value of a `server.N` line.
+//!
+//! Its form is `HOST:PORT:PORT[:observer][;[HOST:]CLIENT_PORT]`, and `|` separates several addresses of one server. Servers use
+//! only the first port. A host is a name, an IPv4 address, or an IPv6 address in brackets. A server's own line may have
+//! `0.0.0.0`.
+//!
+//! Names are resolved for each connection. While that fails, the last addresses are used, even after a restart. A server whose
+//! own name doesn't resolve yet waits until it does.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -2,6 +2,10 @@
 //!
 //! In ZooKeeper, an empty server votes at once, and the files alone say what a majority is. Its operators
 //! recover in these ways, so the same must work here. But where the tree may be old, only the operator decides.
+//!
+//! The file `force-new-ensemble` has no effect while a participant with a newer log answers. If survivors or observers restart
+//! with files that list only them, the one with the newest log goes on, unless a majority of the old ensemble answers. Servers
+//! that were restored from one copy wait a minute for the server from which that copy was taken.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The request `reconfig`. Any server stores the new roster, and the leader makes Raft follow it.
+//!
+//! A new server observes until it is added, and a removed one observes until it is stopped. Each server keeps the roster in its
+//! data folder and writes it to `dynamicConfigFile`, but never changes `zoo.cfg`.
 
 use std::convert::Infallible;
 use std::future::pending;

@@ -2,6 +2,11 @@
 //!
 //! One server makes itself the only voter of a new ensemble. The others join that without data, as after the
 //! loss of a disk. Both changes need a stopped replica, so `run` starts the server again within its process.
+//!
+//! An old server that returns asks the others before it serves. If its file and the survivor's list each other, it moves its
+//! data to `portolan/replaced-…` and joins. Otherwise it exits. `portolan zookeeper snapshot` reads the data in both cases. So
+//! that old servers can ask, the survivor keeps its port for servers open even without `server.N` lines, but gives no access to
+//! the tree there.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

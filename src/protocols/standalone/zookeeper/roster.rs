@@ -1,4 +1,10 @@
 //! The servers of an ensemble, and the rules by which they change. This file has no I/O.
+//!
+//! A server is added, removed, or made an observer or a participant when the files of most other participants say so. To move a
+//! server, the operator changes its address in all files. A removed server serves no clients.
+//!
+//! A server that only its own file lists joins as an observer, even if its line is that of a participant. `/zookeeper/config`
+//! doesn't show it then, and with `sslQuorum` its certificate must name its address.
 
 use std::collections::BTreeMap;
 

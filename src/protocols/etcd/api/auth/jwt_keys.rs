@@ -1,4 +1,7 @@
 //! The keys that sign and verify JSON Web Tokens.
+//!
+//! The signing methods are ES256, ES384, and HS, PS or RS with 256, 384 or 512. ES512 is refused. A private RSA key has 2048,
+//! 3072 or 4096 bits. A member that has only the public key verifies tokens, but issues none.
 
 use ring::hmac;
 use ring::rand::SystemRandom;

@@ -1,4 +1,6 @@
 //! `Maintenance.Snapshot`: sends the keyspace as etcd's database, without holding the file anywhere.
+//!
+//! So the server needs no disk space and no second copy of the values. A server without a quorum sends the data that it has.
 
 use std::fs::File;
 use std::future::ready;

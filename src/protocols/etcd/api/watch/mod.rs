@@ -15,6 +15,17 @@
 //! - The order of locks is: the hub, the store, an outbox.
 //!
 //! The keyspace stores each version in its encoded form, so `encode` only adds tags and lengths.
+//!
+//! A watch ends as compacted if the history that it still needs is gone, or if a restore has replaced the keys. As in etcd,
+//! permissions are checked when a watch is created, and (as from etcd 3.5.24 on) a negative revision is refused as compacted.
+//!
+//! Differences from etcd:
+//!
+//! - A progress request is answered as soon as all watches of the stream have caught up. etcd drops it if one is behind.
+//! - A watch that starts in the future gets no progress notification until then, because its client would resume too early.
+//!   Meanwhile, a progress request is answered for each other watch of the stream, with that watch's id.
+//! - While a watch reads a long history, each header has the revision that the watch has reached. etcd puts the current
+//!   revision there, so a client that resumes from it loses events. The history may also be split into messages differently.
 
 mod encode;
 mod hub;

@@ -1,6 +1,8 @@
 //! Reads users from a JAAS file, in which Java's programs configure logins.
 //!
 //! A file has sections of the form `NAME { MODULE FLAG KEY=VALUE …; … };`. The key `user_bob` has bob's password.
+//!
+//! `Krb5LoginModule` is refused, and so is a password that refers to a Java property with `${…}`.
 
 use super::options::SaslUsers;
 

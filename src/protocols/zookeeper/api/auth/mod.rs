@@ -6,6 +6,10 @@
 //!
 //! `addauth digest` accepts every password, because the id is only a hash of it. Where anonymous clients are refused,
 //! a client must therefore show a secret that the server knows, or a certificate.
+//!
+//! The known secrets are the passwords of the SASL users and that of the super digest. A refused client gets the error -124,
+//! its connection is closed, and the server logs the cause. A connection may have 64 ids, with 8 KiB in all.
+//! `allowSaslFailedClients` lets a connection survive one failed login, unless SASL is required.
 
 mod digest_md5;
 mod error;

@@ -1,6 +1,9 @@
 //! The same figures for ZooKeeper's `AdminServer` and for its provider for Prometheus.
 //!
 //! These ports have no authentication, so no page shows a path, a session or a client, and none changes anything.
+//!
+//! As in ZooKeeper, a server without a majority answers a command with the status 200 and an `error`. The page for Prometheus
+//! has the numbers of `mntr`, without the prefix `zk_`.
 
 use serde_json::{Value, json};
 
