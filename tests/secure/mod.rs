@@ -1,4 +1,4 @@
-//! Secure clusters of real processes, set up with the commands of `docs/store.md`. `fleet` is their harness.
+//! Secure clusters of real processes, set up with the commands of `docs/install.md`. `fleet` is their harness.
 //! What needs containers or `sshd` is in `docker_hosts`.
 
 mod alerts;
