@@ -1,4 +1,9 @@
 //! Creates and removes the networks of a project.
+//!
+//! A network without a `subnet` gets the first of these that no other network has, and to which no host has a route: the subnet
+//! that it had under Docker Compose; a /16 from 172.27.0.0 down to 172.20.0.0, then 172.29.0.0, 172.30.0.0 and 172.28.0.0; a /16
+//! of 10.128.0.0/9. A host can't see addresses behind its default route. `up` warns if a migration from Docker Compose changes
+//! the subnet, or if the subnet is outside of 172.16.0.0/12.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

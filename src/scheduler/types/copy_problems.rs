@@ -1,4 +1,8 @@
 //! What is wrong with copies that run and look well to their Engine.
+//!
+//! In the catalog, the check `Ready` is critical while a replica isn't ready or is about to stop, and other replicas get its
+//! connections. So all replicas of a worker that never listens pass. A replica that fails its own health check is critical in any
+//! case. `status` ignores `Ready`, because every update would show up as a problem.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! The times of a schedule. The rules of time zones are the machine's, or else those in the program.
+//!
+//! When daylight saving time begins, a fixed time in the skipped hour runs at the end of that hour. When it ends, a fixed time in
+//! the repeated hour runs once. A schedule with `*` or `/` in its seconds, minutes or hours has no fixed time, and follows
+//! elapsed time instead.
 
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;

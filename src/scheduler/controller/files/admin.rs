@@ -1,4 +1,6 @@
 //! Brings the copies of a project up to date at once, for a command that counts on an edit of a moment ago.
+//!
+//! If the files can't be sent, `exec` warns and continues, and the other commands fail.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Gives one host what it lacks of one project's files.
+//!
+//! Each edit gives the synced files a later modification time, even an edit that restores earlier content. `touch` alone isn't
+//! synced. A mounted file that is a running executable is replaced, and its container gets the new one at its next start. If a
+//! path can no longer be synced, the hosts keep its last state, and `status` reports the path.
 
 use engines::files::{Arrival, Destination, Remote, Request, Source};
 use engines::volumes::VolumeError;

@@ -2,6 +2,10 @@
 //!
 //! Each step is in the name's record before it is taken, under the condition that the leadership lasts.
 //! So the next leader continues the same order with the same key.
+//!
+//! If a running entry host doesn't serve the name yet, the order waits for it for up to a minute. With DNS-01, the order waits up
+//! to four minutes until all name servers have the TXT record. If `_acme-challenge.NAME` is a CNAME that leads outside the known
+//! zones, a name other than a wildcard falls back to HTTP-01.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! What an administrator sees of the ingress (pure).
+//!
+//! A certificate is reported when it expires within 14 days. For a short-lived ordered certificate, the threshold is a seventh of
+//! its lifetime.
 
 use std::collections::{BTreeMap, BTreeSet};
 

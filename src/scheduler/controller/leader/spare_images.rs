@@ -4,6 +4,8 @@
 //! runs a container has its image, and no prune removes that. For the rest, the leader asks the Engines, and
 //! copies the image where it is missing. It asks again when the hosts change, when one of them reports that it
 //! has deleted an image, and every ten minutes. No deployment waits for this.
+//!
+//! Drained hosts don't count, and each platform of an image gets three hosts. A failed transfer is logged and retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

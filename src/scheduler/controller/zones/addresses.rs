@@ -1,4 +1,7 @@
 //! Makes the address records of a name equal to a set, and leaves those without the cluster's mark alone.
+//!
+//! A mark looks like `portolan-3f9a1c07b2d45e68=203.0.113.1`. A cluster that is restored from a backup has the same id, and so
+//! manages the same records.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,7 @@
 //! The provider `cloudflare`. Source: Cloudflare's API v4, "Zones" and "DNS Records".
+//!
+//! If Cloudflare's proxy is on for a name, new records of that name get it too. Cloudflare allows a user 1,200 requests in five
+//! minutes, and removing a host costs three requests for each name.
 
 use std::time::Duration;
 

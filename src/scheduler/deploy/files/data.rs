@@ -1,4 +1,8 @@
 //! The one place of a project's writable paths.
+//!
+//! That place is the same for all machines that run `up`. If it is the project's directory on the home host and that directory is
+//! missing, `up` stops, because the service would start without its data. If `:ro` is added later and no container has changed
+//! what `up` sent, the path is synced from the user's machine again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,6 +1,9 @@
 //! Gives new containers to the services under whose mounts a read-only path was replaced.
 //!
 //! The new file or folder may have the deployed content. The template is the same then, and would replace nothing.
+//!
+//! With `--no-recreate` or `--no-start`, or while the host of another replica is down, `up` only warns. The home host notices
+//! such a container within seconds. From then on `status` reports it, and `exec` and `kill -s HUP` warn.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

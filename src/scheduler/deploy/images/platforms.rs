@@ -3,6 +3,10 @@
 //! A registry has the variants of an image under one digest, and each host pulls its own. A built image has no digest.
 //! There, one host of each platform in `build.platforms` builds, and the further builds get the tag of a copy of the
 //! worker's build. So hosts find, copy and keep them like any other copy, also hosts of earlier releases.
+//!
+//! `up` lists each platform of the cluster that an image lacks. If no working host of a platform has its build, `up` builds the
+//! image again, or with `--no-build` leaves those hosts out. This happens after the only such host was replaced. It also happens
+//! after the cluster was rebuilt from a backup, which restores only the build for the new server's platform.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,9 @@
 //! What can be written is data, and exists once, on the home host. A path of the project that no service writes
 //! travels. A small one is part of the template, so it outlives the loss of any host, and a large one is a tree
 //! that the hosts send to each other.
+//!
+//! The limit for a small path is 1 MiB. A path that keeps changing while `up` reads it can't be sent, so its service runs on the
+//! home host. A global service gets a separate instance of a writable file on each host, which starts with the file's content.
 
 use std::path::Path;
 

@@ -1,6 +1,13 @@
 //! `x-ingress`: the host names under which the entry hosts serve a service.
 //!
 //! Routes are in the service's record and not in its template, so a changed route replaces no container.
+//!
+//! A change takes effect at once. But if the same `up` replaces the replicas, the route keeps its old port and network until the
+//! first new replica is ready. A service that is in no network of its own project is replaced when it gets its first route,
+//! because it needs the alias `PROJECT-SERVICE`.
+//!
+//! A host name may be an international one. Certificate files may have a byte-order mark, CRLF or UTF-16, as saved on Windows. If
+//! the routes of one name bring several certificates, the one that expires last is served.
 
 use std::collections::BTreeSet;
 use std::io::Read as _;

@@ -1,5 +1,7 @@
 //! Files that were written for Swarm. `x-swarm: true` gives them Swarm's defaults. Without the key, a guess only warns,
 //! because files for Docker Compose may have the same keys.
+//!
+//! A file looks like a stack if it has `deploy.mode`, `deploy.placement`, `deploy.labels`, or a network with `driver: overlay`.
 
 use compose::{Deploy, Project};
 

@@ -1,6 +1,9 @@
 //! Copies an image from one Engine to another, without a registry.
 //!
 //! The source exports the image by its id, so the archive has no names and moves no tag on the target.
+//!
+//! The image store of containerd, the default of Docker Engine 29, may hold only part of a pulled image that shares layers with a
+//! loaded one. The image is then taken from another host.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,6 +6,10 @@
 //!
 //! A command that relies on a marked image gives it a new mark. That restarts the time until its removal.
 //! It also beats a removal that has begun, which takes away only the tags that it has seen.
+//!
+//! Besides the images in a project's history, a host keeps the last result of `compose pull` or `compose build` for a deployed
+//! service, any image that a container uses, and any image on which the classic builder has built another. It removes none
+//! without a quorum, or under `agent --dev`. To delete a marked image by hand, use `docker rmi -f ID`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,10 @@
 //! Many programs exit until their database answers, and rely on their restart policy. So an exit within
 //! [`Report::start_allowance`] is no failure if that policy starts the container again. The check then begins anew,
 //! and is stricter: the container has to be healthy, or to run for [`STEADY`].
+//!
+//! From Docker Engine 25 on, a health check without `start_interval` runs early, so that a long `interval` doesn't slow an
+//! update: every fifth of the `interval`, and at least once a second. Until the first `interval` is over, the container must also
+//! listen.
 
 use std::time::Duration;
 

@@ -3,6 +3,8 @@
 //! It finds routes, challenges and certificates by the names of the files that `folder` describes. A part
 //! of a request becomes a part of such a name only after a regular expression has accepted it. What happens
 //! to a request once its route is found is in `rules`.
+//!
+//! Caddy 2.6 can't retry a request with a body at a second replica, and uses one connection for all gRPC requests to a service.
 
 use engines::proxy::{PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
 use fleet_types::ingress::SEGMENTS_MAX;

@@ -2,6 +2,9 @@
 //!
 //! Its ports are published from a bridge of its own. That stays its way outside while it joins and leaves
 //! the networks of projects, so no connection notices.
+//!
+//! Its only capability lets it listen on ports below 1024. It joins one network of each service with a route, and forwards no
+//! packets between these networks. Their containers reach only its ports 80 and 443.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -3,6 +3,9 @@
 //! git stores neither owners nor more of a mode than whether a file is executable. So two clones of one commit give two
 //! templates, and each `up` from the other one would restart a database. The deployed owner and mode stay unless the new
 //! ones look chosen. The templates themselves are not normalized, because those of earlier releases must stay valid.
+//!
+//! An owner or mode looks chosen after a `chown`, or after a `chmod` that no umask explains, such as `600` or `+x`.
+//! `up --force-recreate` applies the new ones in any case.
 
 use std::collections::{BTreeMap, BTreeSet};
 

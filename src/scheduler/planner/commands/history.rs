@@ -1,4 +1,8 @@
 //! The versions of a project, and the way back to one (pure).
+//!
+//! A version is *good* if its deployment didn't fail, or if the cluster completed it later. Without a number, `rollback` chooses
+//! the last good version that differs from what runs. If the newest version has failed, it chooses the last good one even if that
+//! already runs. A build that was rolled back returns only with a new build.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,11 @@
 //! The hosts get one order for each plan of a project. New volumes, and the first copy of each service, take the
 //! first host in that order that fits them. So what doesn't fit at home still ends up side by side. The order
 //! concerns only containers that need a host, and never moves one.
+//!
+//! The home host has no room if it is down or drained, if it can't satisfy the reservations, or if it uses 85% of its memory. If
+//! it can reserve enough for only part of a new project, the whole project goes to the other host. A project that is already on
+//! its home host stays there, and only the services that no longer fit go elsewhere. The one running container that moves to join
+//! its project is one that gets its first named volume.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

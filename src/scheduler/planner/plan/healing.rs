@@ -1,4 +1,8 @@
 //! `x-heal`: replaces the containers that stay unhealthy. Times are in seconds.
+//!
+//! The delay before a replacement doubles while replacements stay unhealthy, and returns to 10 s after half an hour without one.
+//! The next replica waits for the health check of the new one. Nothing is replaced while no replica of a dependency meets its
+//! condition, because a new container doesn't help while its database is unhealthy.
 
 use fleet_types::api::Action;
 use fleet_types::{Goal, Healing, Health, History, Instance, Phase, Standing, Wanted};

@@ -2,6 +2,11 @@
 //!
 //! A run is a singleton: a host that is cut off stops it before the leader treats it as ended. So the next
 //! run can't overlap it.
+//!
+//! The schedule follows the clock of the scheduler's leader. A run uses the host of the previous run if that has enough capacity.
+//! It waits while there is no leader, no host fits, or no replica of a dependency meets its condition. If its container can't
+//! start, the host retries until the next run is due, for at most an hour, and then the run has failed. Runs that were due while
+//! the service was stopped are skipped. A run never starts twice, which is why a job can't have `restart`.
 
 use fleet_types::api::Action;
 use fleet_types::{Bookmark, Cron, Goal, JobRun, Phase, Standing, Timetable, Wanted};

@@ -7,6 +7,14 @@
 //!
 //! A project stays together. So the only copy of a service never moves for the shares, but goes back to the home
 //! host if it had to leave that. Of several copies, the last one at home doesn't leave for the sake of other services.
+//!
+//! A host gets no replica that would fill it beyond 75% of its CPU or memory, unless the other hosts are as busy. An overloaded
+//! host gives up its largest replicas, and only to hosts that stay below 65% with them. With `x-placement: spread`, the only
+//! replica of a service does move to even out the hosts.
+//!
+//! Moves are paced. At most one replica moves to or from a host every 10 s. One replica of a service moves at a time, or one in
+//! twenty for a large service. Nothing of a project moves within 30 s of a command for it. If the new replica fails, the old one
+//! stays, and no replica of that service moves for half an hour.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;

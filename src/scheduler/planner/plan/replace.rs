@@ -2,6 +2,13 @@
 //!
 //! If both can run side by side, the new container *starts first*: its record names the old one as its predecessor,
 //! and the host keeps that running until the new one works. Otherwise the host stops the old one first.
+//!
+//! The host fetches the image and creates the new container early, while the previous replica is still being replaced. An
+//! explicit `order: start-first` applies to rollbacks too.
+//!
+//! A replica that moves to another host keeps running until its replacement is ready. If the two must not overlap, it keeps
+//! running until the other host has the image. When a service is scaled down, a surplus replica stays as long as it is the only
+//! one that works.
 
 use fleet_types::api::Action;
 use fleet_types::{Goal, Instance, Service, Wanted};

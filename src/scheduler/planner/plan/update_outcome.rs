@@ -2,6 +2,13 @@
 //!
 //! A failed service takes its whole release back, which is all that the same `up` has changed. [`why_kept`] has the
 //! exceptions.
+//!
+//! A migration is a service that must finish before another one starts. It is never rolled back, and only `parallelism` of its
+//! `update_config` applies. It also keeps its new version if a service that waits for it does. If services other than migrations
+//! keep their new version, `history` calls the earlier version `partly back`.
+//!
+//! A service that didn't work before the update is replaced all at once. If an update pauses, or waits for a failed migration,
+//! nothing is rolled back, and `up` and the web UI list the services that already have the new version.
 
 use std::collections::{BTreeMap, BTreeSet};
 

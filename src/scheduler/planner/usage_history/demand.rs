@@ -1,4 +1,8 @@
 //! Follows the load of the services with `x-autoscale`, and says when they need another number of copies.
+//!
+//! Added replicas don't wait for `depends_on`, except during an update. A replica that is starting counts as needed on top of the
+//! load, even if it is only moving to another host. While samples are missing, no replica is removed, and `status` names the
+//! host. The quiet period before a removal starts again when the samples are back, and under a new leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! The load is the sum over all copies. Unlike their average, it doesn't change when copies come or go, or
 //! when old connections keep the load on a few of them.
+//!
+//! Replicas that run at their CPU limit hide the real load. Their number is therefore at least doubled, and grows by at least
+//! four. For the same reason a target may be at most 85% of a limit: the load must be able to rise clearly above the target.
 
 use std::time::Duration;
 

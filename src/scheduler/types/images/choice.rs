@@ -2,6 +2,10 @@
 //!
 //! It does, unless somebody has asked for another one for this project. A tag that has moved is no such request, with
 //! one exception: a user has made the image by hand. The command line collects the facts, and carries the choice out.
+//!
+//! If a service has `build` and the user has built its image name by hand, `up` builds the project's directory, because the local
+//! image may come from another branch. With `--no-build`, it sends the local image. The `up` after a `compose build` may come
+//! from another machine; if the only host with that build is down, it is refused until the user passes `--build`.
 
 use crate::records::Image;
 

@@ -2,6 +2,12 @@
 //!
 //! Options become a part of Caddy's configuration, which all projects share. So the command line, the server
 //! and the host each check them, and none that passes can keep Caddy from starting.
+//!
+//! The values of headers are plain text, in which Caddy replaces no placeholder. `strip_path` also collapses repeated slashes.
+//! The `headers` of `forward_auth` are dropped on every host name that leads to the service, including its unprotected routes.
+//!
+//! A request that a trusted proxy has received over HTTPS isn't redirected again, and a `redirect` with `tls: off` keeps it on
+//! HTTPS. A trusted proxy that sends no `X-Forwarded-For` counts as the visitor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -2,6 +2,10 @@
 //!
 //! The limits stay below those of Let's Encrypt: for a name, 5 failures in an hour and 5 certificates in a
 //! week; for an account, 300 orders in 3 hours; for a registered domain, 50 new certificates in a week.
+//!
+//! A certificate is renewed when the CA suggests, or else when a third of its lifetime is left. If the CA is busy or reports a
+//! rate limit, the next attempt follows its `Retry-After`. The shortest such pause doubles each time, from a second up to an
+//! hour. A rate limit without a time means a pause of three hours.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,29 @@
 //! How long an obstacle must last until a command fails.
+//!
+//! | obstacle | `up` fails |
+//! |---|---|
+//! | No host fits a container. | at once, or after 30 s while other containers of the project are being removed |
+//! | Docker refuses a container. | after a few attempts |
+//! | A published port is taken on a host without a replica. | after 5 s |
+//! | A dependency fails its condition. | even if the dependent service is unchanged and keeps running |
+//! | A container keeps restarting. | after 30 s, or after its `start_period` |
+//!
+//! With `--wait`, these obstacles count too:
+//!
+//! | obstacle | `up` fails |
+//! |---|---|
+//! | A container is unhealthy, or has exited with an error. | at once |
+//! | A service with `x-primary` has no primary. | 2 minutes after its replicas are healthy |
+//! | Its primary is unhealthy, as it may be without other replicas. | after 2 minutes |
+//! | A replica is healthy or listens, but not on the port of its route. | after 20 s |
+//! | A replica with a route has no health check and listens on no port. | after 2 minutes |
+//! | An entry host is still pulling Caddy's image. | after 10 minutes |
+//! | It has started Caddy, but Caddy doesn't answer. | after 45 s |
+//! | It can't pull that image, and no other host has it. | after 30 s |
+//! | It is down, or can't run Caddy. | 15 s after it has reported that |
+//!
+//! Only `--wait-timeout` limits the wait for a migration. The port of a route isn't tested under gVisor or Kata Containers, whose
+//! sockets the host can't read.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

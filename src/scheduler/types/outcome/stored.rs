@@ -1,4 +1,11 @@
 //! The outcome in a project's record, and what the record says of the last deployment.
+//!
+//! A failure is reported until the cluster meets the expectation after all, or until an `up` or a `rollback` succeeds. An `up` of
+//! the same version counts only if it asks for as much: the same services, and `--wait` if the failed one had it. Stopping or
+//! removing services also ends the report, unless it was an update that failed.
+//!
+//! Another `up` retries failed starts, pulls and transfers at once, and ignores their earlier errors. It also takes over an
+//! update that is under way.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
