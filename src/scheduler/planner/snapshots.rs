@@ -3,6 +3,8 @@
 //! A snapshot has no volumes. Its records would describe disks that have changed since: another copy may lead, and
 //! the data may have another host or another name. So a project with such data stays as it is, unless the restore
 //! changes nothing for its replicating services. `x-store` and the records of volumes always stay.
+//!
+//! The command names the projects that stay. A new cluster that has never had a project takes all of the snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 

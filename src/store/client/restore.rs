@@ -1,4 +1,15 @@
 //! Restores a backup in several commands, because a backup is too large for one command.
+//!
+//! The server first stores the file in its data directory and checks all of it, so a damaged file changes nothing. Clients use the
+//! old state while the parts reach the other servers, and the new state replaces it in one step. The command prints the progress
+//! every five seconds, and `GET /v1/internal/restore` has the same figures at the port or socket that got the file.
+//!
+//! Values of Consul's that are the same in both states take memory once. The restore fails when the receiving server has less than
+//! 128 MiB of memory free. A restore of 16 MiB or more is refused if that server lacks the disk space.
+//!
+//! If the command is interrupted before the last part is stored, the old state stays. The restore continues all the same if the
+//! file is smaller than 8 KiB, or if the data of etcd's or ZooKeeper's API was already replaced. The log has `restored a snapshot`
+//! if it took effect. After a crash, the servers free the parts within ten minutes.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Sets the target, and gives a restored cluster a history of its own there.
+//!
+//! A directory is refused unless all hosts that are up see the same one. `backup now` and `status` report a target that is on the
+//! disk of a service's data. Setting the same address again also begins missing repositories anew. To restore from an earlier
+//! target, the user sets its address again.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,12 @@
 //! Tests the last backup of a service on a host with room.
+//!
+//! The container has a minute to pass, plus its `start_period` and a second for each 10 MB. Without a test command or a health
+//! check, it has to run for 10 s. The output of a `command` is at `/backup/output`, and the volumes are empty. Without a test
+//! command that loads it, that output is only read back, and doesn't count as tested. The same holds for the backup of a service
+//! with `x-cron`.
+//!
+//! A service with `x-per-replica` is tested as replica 1. A standby is not healthy alone, so without a test command it only has to
+//! run for 10 s, and `backup ls` says `only started`.
 
 use std::collections::BTreeSet;
 

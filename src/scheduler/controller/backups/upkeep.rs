@@ -1,4 +1,11 @@
 //! Checks, prunes and repairs the repositories of hosts.
+//!
+//! A check also compares each repository with the cluster's records, so a deleted backup counts as damage. Damage stays in `status`
+//! until a check of all data passes. Meanwhile nothing is deleted there, and new backups fail, because they could share the damaged
+//! data.
+//!
+//! A repair writes the repository's index anew, and begins a new repository if that is not enough. Either way it then makes new
+//! backups. The intact backups in a damaged repository can still be restored by their IDs.
 
 use engines::backups::{Fault, Result, Work, failure};
 use fleet_types::State;

@@ -3,6 +3,11 @@
 //! One copy gets the backup. All that is newer has to get out of its way, or the application would prefer it: the
 //! volumes of the other copies, and the application's keys in the store. Patroni, for one, promotes no copy that its
 //! keys don't name as synchronous, or that is far behind the position which they record.
+//!
+//! The former primary gets the backup, or else the first replica whose host is up. The volumes above the present scale become old
+//! data too. If the host of a replica is down, the restore works without it and exits with 1. That host renames its volume when it
+//! is back, but Docker may run the replica on the old data until the agent has stopped it. `--path` works only together with
+//! `--to`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,15 @@
 //! Chooses the backups and the host with which lost services come back, and changes the records for that (pure).
+//!
+//! If no data can come back, `node rm --restore` removes nothing. A second recovery waits for the first.
+//!
+//! A project that has lost its home host gets another one. Its writable bind mounts are restored at the same paths, and so are the
+//! synced read-only ones that the new host lacks. Edits there reach the containers from the next `up` on. There are three
+//! exceptions:
+//!
+//! - A path on a file server that the new host has mounted stays as it is. The command names any other content that it would
+//!   replace.
+//! - If a path has no backup but others of the project have, its users are stopped.
+//! - The paths of a service that is not deployed are not restored. The command names them before it asks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

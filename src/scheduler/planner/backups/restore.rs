@@ -1,4 +1,11 @@
 //! Makes the plan of a restore whose host is still there, or that writes to a folder (pure).
+//!
+//! Each named volume comes from its newest backup, whichever service has made that. If the last backup is empty or much smaller
+//! than earlier ones, the user has to name a backup. A project gets the last moment of which all its services have a backup.
+//! Without such a moment, each service gets its last backup, and the plan says so.
+//!
+//! A path that another service writes inside a restored directory stays as it is. An earlier path is renamed to `PATH.old-TIME`. If
+//! a restore ends between two volumes or paths, their users stay stopped until it is repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};

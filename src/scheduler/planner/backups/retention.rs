@@ -1,6 +1,13 @@
 //! Decides which backups of a service are deleted (pure).
 //!
 //! The periods of `keep` are those of `restic forget`, in UTC. But restic orders backups by their times, and knows no doubts.
+//!
+//! `keep` applies to all backups of a service, including those from its former hosts. These backups always stay:
+//!
+//! - The newest one.
+//! - The last one of each volume and path, even if the service no longer mounts it.
+//! - For 30 days, the last one from before a volume or directory was created anew.
+//! - The one from the same moment as the last backup of another service of the project that has a longer `every`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

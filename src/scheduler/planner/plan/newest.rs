@@ -3,6 +3,25 @@
 //! A primary that is replaced while it is away may come back with old data, and pass the test of `x-primary`. So it is
 //! *superseded*, and gets no clients, until it has been a replica of the new primary. So is an empty copy.
 //! `start_order` uses the rest.
+//!
+//! The record of the last primary outlasts `down`, and `volume ls` shows it. These rules follow from it:
+//!
+//! - After `stop` or `down`, the last primary starts first. The others follow when it leads, or after 20 s, because it may need
+//!   their votes.
+//! - An empty replica starts only while a replica with data leads, and gets no clients until it has been healthy beside that
+//!   primary.
+//! - If somebody deletes the volume of a replica, its host creates an empty one only while another replica leads.
+//! - A former primary that returns gets no clients until it has been a healthy standby, or until its successor is one.
+//! - `up` and `scale` refuse to leave the newest volume out. A running primary first hands its role over, if a remaining replica
+//!   works.
+//! - `up` refuses a second service on the same volumes, as after a renaming. `--remove-orphans` stops the former service first.
+//! - `node rm` asks before it removes the host of the newest volume.
+//! - A replica is `behind` if it has not followed the last primary to its end. `volume trust` refuses it until a replica that has
+//!   followed was trusted.
+//!
+//! Without a health check, a standby looks like a replica that is loading old data. A former primary then gets clients again if it
+//! has failed the test beside the primary, and passes it at most 15 s before that primary ends. A primary whose host has failed
+//! before it could report the role is not known as a former one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

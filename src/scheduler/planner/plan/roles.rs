@@ -3,6 +3,14 @@
 //! Each change of the primary interrupts the clients, so an update should cause only one. The other copies change
 //! first. When they all work again, the primary's host runs the command that hands the role over. The former primary
 //! then is a copy like the others, and takes its turn.
+//!
+//! The handover command comes from the new version, so that an update can correct it. If it fails, the primary keeps running, `up`
+//! fails, and the next `up` tries again. The update also fails if no other replica has taken over after a minute, as with a wrong
+//! `test`. The primary is stopped without a handover if it is unhealthy, has no such command, or no other replica works. A replica
+//! whose own volume is on a host that is down counts as out of service, so the others are neither replaced nor restarted.
+//!
+//! A replica with its own volume stays on a drained host, as a standby. `stop` and `down` end the primary last, so that no other
+//! replica takes over. Once there is a primary, `depends_on` doesn't wait for replicas whose hosts are down.
 
 use fleet_types::api::Action;
 use fleet_types::{Goal, Handover, Role, Service, Standing, Wanted};

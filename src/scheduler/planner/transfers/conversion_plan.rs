@@ -1,4 +1,9 @@
 //! Plans `up --convert` (pure).
+//!
+//! The command first checks the whole deployment and the disk space, which is where `--dry-run` ends. It then removes the services
+//! that have the volume, and copies and verifies the data on its host: `shop_data` to `shop_data-1`, or the newest volume to
+//! `shop_data`. The keys of `x-store` move below `.old-TIME/`. Finally it deploys the file, and the empty replicas start when the
+//! first one leads. After an interruption, the same command continues, or goes back if it gets the former file.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,16 @@
 //! Finds the volumes whose owners are translated for an Engine with `userns-remap` (pure).
+//!
+//! Such an Engine stores files under IDs from a range of its host. Moves and restores translate the first 65,536 user and group
+//! IDs. An archive from such a host has the IDs of the disk, and names their range in a comment that other tar programs ignore. The
+//! IDs of any other host or archive count from 0. IDs stay unchanged in three cases:
+//!
+//! - The data comes without a range, and a deployed service that mounts the volume has `userns_mode: host`, so it sees the IDs of
+//!   the disk.
+//! - The archive names no range, but the owner of its first entry is in the host's range. It was then made from that host's disk.
+//! - A host or a server runs a release that can't translate IDs.
+//!
+//! A range must begin with 65,536 IDs in one line of `/etc/subuid` and `/etc/subgid`. Otherwise a move or a restore from or to
+//! another range is refused, and an archive without a range keeps its IDs.
 
 use fleet_types::State;
 use fleet_types::template::Template;

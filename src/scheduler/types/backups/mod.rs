@@ -12,6 +12,29 @@
 //! - **Nothing is added to a damaged repository, and nothing is deleted from it.**
 //! - **A restore deletes nothing.** Earlier data gets another name.
 //! - **A host gets the password of another host only to restore a backup of that host.**
+//!
+//! # Schedule
+//!
+//! A failed backup is tried again within five minutes, or within an hour if it has `stop: true`. A service with a longer `every`
+//! takes the services of its project with a shorter one along. A `command` runs just before their common moment. Unneeded data is
+//! deleted daily. The sizes that `status` shows for volumes without a backup may be six hours old.
+//!
+//! # The pause
+//!
+//! The host makes sure that the target answers before it pauses anything. During the pause, Docker refuses `exec` and health
+//! checks. `docker ps` may then call the container unhealthy, but the balancer, the catalog and `x-heal` don't. `compose stop` ends
+//! the pause first, and it also ends if the agent dies.
+//!
+//! With `stop: true`, `max_pause` limits only the copying, and not the stop or the start. The containers then need the agent to
+//! start again. If the leader fails meanwhile, they start 30 s after the next one leads.
+//!
+//! The working copy stays for the next backup. It is deleted when less space is free than it could take, and when a restore needs
+//! the space. Without a working copy, restic reads the data itself, and `backup now` and `status` report that.
+//!
+//! # Sparse files
+//!
+//! A restore keeps the holes of a file if they have at least 1 MiB. With restic 0.14, that holds for 2,000 files of a backup, and
+//! not for a file with extended attributes or several names.
 
 mod commands;
 mod copies;

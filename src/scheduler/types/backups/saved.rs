@@ -1,4 +1,14 @@
 //! One backup of a service, and the reasons to doubt it (pure).
+//!
+//! A backup has a doubt, and pushes no better one out, in these cases:
+//!
+//! - It is empty, usually because the image writes to another directory.
+//! - A volume or path has less than a third of its earlier size.
+//! - It is smaller than the container's own layer, which has over 4 MB.
+//! - A mounted SQLite file has a `-wal` file beside it that is not mounted.
+//! - It is the output of a `command`, and the service has data in several volumes or paths.
+//!
+//! `backup now --accept` ends such a warning for good, but a later loss of size warns again.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,18 @@
 //! The roles of the copies of a service with `x-primary`. The application elects its primary, and the fleet follows.
+//!
+//! A replica is the primary from the first test that passes, whatever its health check reports. If a primary fails a test, a second
+//! test follows at once and decides. A replica keeps its role while it is paused, while its agent restarts, and while Docker
+//! restarts with `live-restore`. A change of `x-primary` updates the service, and `compose events` lists handovers and new
+//! primaries.
+//!
+//! If two replicas pass, the one that took over last gets the connections. The cluster's log orders the takeovers, so clocks don't
+//! matter. A former primary often passes for a while after a partition or a reboot, so a replica takes over only if it was ready
+//! and failed the test before. One that starts as a primary waits until no other replica passes. So does a former primary whose
+//! failed tests all took a second or more, because it may only have hung.
+//!
+//! Connections to a former primary are reset, even if the client only waits for an answer. Connections to a dead host time out,
+//! until another replica passes the test or the host counts as gone. A firewall in front of a published port may drop the reset,
+//! and the client then notices the change when it sends again.
 
 use serde::{Deserialize, Serialize};
 

@@ -3,6 +3,10 @@
 //! After a boot, the Engine starts containers by itself. The network driver can refuse those in networks. The others that have
 //! data mount a link, and can't start while it leads nowhere. It leads to a folder on the disk until the host makes its first
 //! backup. From then on it leads to one in memory, which the agent creates after each boot unless the host was removed.
+//!
+//! The link is mounted at `/dev/.portolan-member`, so these containers need the agent after a boot. They wait up to 15 s for a
+//! server. A removed host deletes the containers of the projects that it has backed up. If it joins again, its volumes become old
+//! data.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
