@@ -184,7 +184,7 @@ impl<'a> Story<'a> {
         let answer =
             self.shop.wait_for(&format!("{} -f {request}", self.curl(self.entry)), seconds(20));
         assert!(answer.contains("dash") && !answer.contains("underscore"), "{answer:?}");
-        assert!(include_str!("../../../docs/ingress.md").contains("has an underscore"));
+        assert!(include_str!("../../../docs/https.md").contains("has an underscore"));
     }
 
     fn start_loads(&self) {

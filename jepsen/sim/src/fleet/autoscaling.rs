@@ -21,7 +21,7 @@ use super::oracle::Oracle;
 use super::processes::Engines;
 use super::project::{AUTOSCALED, MILLICPUS_A_COPY, copy_name};
 
-/// A service keeps the most copies that its load has needed within this time. Source: `docs/upkeep.md`.
+/// A service keeps the most copies that its load has needed within this time. Source: `docs/autoscaling.md`.
 const QUIET: Duration = Duration::from_mins(2);
 /// How much later the copies may go. A new leader has to take over, and begins the quiet time anew.
 const LATENESS_MAX: Duration = Duration::from_secs(40);

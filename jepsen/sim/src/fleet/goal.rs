@@ -10,7 +10,7 @@ use host::simulated::{Engine, Program};
 use super::processes::Engines;
 use super::project::{AUTOSCALED, FILES, JOB, Release, VOLUME, copy_name};
 
-/// A job keeps its last five runs, besides one that goes on. Source: `docs/upkeep.md`.
+/// A job keeps its last five runs, besides one that goes on. Source: `docs/autoscaling.md`.
 const JOB_CONTAINERS_MAX: usize = 6;
 
 /// What the Engines must have. The default is nothing.

@@ -1,4 +1,4 @@
-//! The provider `exec`: a program of the administrator. `docs/zones.md` has what it is asked.
+//! The provider `exec`: a program of the administrator. `portolan ingress dns add --help` describes its arguments.
 
 use std::process::Stdio;
 
