@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::requests::{Completion, REQUESTS, Request};
+use super::requests::{Completion, REQUESTS, Request, SHARED};
 use super::table::{SECTIONS, State};
 
 /// Where the examples send their requests.
@@ -17,14 +17,12 @@ pub(crate) fn endpoints() -> String {
             page.push_str(&entry(request));
         }
     }
-    page.push_str("\n## Not supported\n\n| subject | endpoint of Consul | |\n|---|---|---|\n");
+    page.push_str("\n## Not supported\n\nSupport for these Consul endpoints is not planned.\n");
+    page.push_str("\n| subject | endpoint | reason |\n|---|---|---|\n");
     let all =
         SECTIONS.iter().flat_map(|section| section.rows.iter().map(|row| (section.title, row)));
     for (title, row) in all {
-        let why = match row.state {
-            State::Yes(_) => continue,
-            State::No(why) => format!("not planned: {why}"),
-        };
+        let State::No(why) = row.state else { continue };
         let line = format!("| {title} | {} `{}` | {why} |\n", row.methods, row.path);
         page.push_str(&line);
     }
@@ -35,14 +33,20 @@ fn entry(request: &Request) -> String {
     let mut text =
         format!("\n### {} `{}`\n\n{}", request.method, request.path, request.description);
     if request.reads {
-        text.push_str(" Takes the parameters of [reads](#reads).");
+        text.push_str(" Supports [blocking queries](#reads).");
+    }
+    let (shared, specific): (Vec<_>, Vec<_>) =
+        request.parameters.iter().copied().partition(|(_, meaning)| *meaning == SHARED);
+    if !shared.is_empty() {
+        let names: Vec<_> = shared.iter().map(|(name, _)| format!("`{name}`")).collect();
+        text.extend([" [Filters](#filters): ", &names.join(", "), "."]);
     }
     text.push_str("\n\n");
-    for (name, meaning) in request.parameters {
+    for (name, meaning) in &specific {
         let line = format!("- `{name}`: {meaning}\n");
         text.push_str(&line);
     }
-    if !request.parameters.is_empty() {
+    if !specific.is_empty() {
         text.push('\n');
     }
     text + "```sh\n" + &command(request) + "\n```\n"

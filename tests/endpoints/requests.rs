@@ -103,73 +103,68 @@ pub(crate) const QUERY_ID: &str = "8f246b77-f3e1-ff88-5b48-8ec93abf3e05";
 /// The gossip key of the test's server.
 pub(crate) const KEY: &str = "WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
 
-const FILTER: Parameter = ("filter", "an expression that selects entries, see *Filters*");
-const NEAR: Parameter =
-    ("near", "sorts by round-trip time from this node; `_agent` is the agent that answers");
-const META: Parameter = ("node-meta", "`NAME:VALUE` that a node must have; may be repeated");
+/// The meaning of a parameter that the page explains once, under "Filters".
+pub(super) const SHARED: &str = "";
+const FILTER: Parameter = ("filter", SHARED);
+const NEAR: Parameter = ("near", SHARED);
+const META: Parameter = ("node-meta", SHARED);
 const NOTE: &[Parameter] = &[("note", "the check's new output")];
 
 /// All requests, by section.
 pub(crate) const REQUESTS: &[(&str, &[Request])] = &[
-    ("Keys and values", KEYS),
+    ("Key-value store", KEYS),
     ("Transactions", TRANSACTIONS),
     ("Sessions", SESSIONS),
-    ("Services and checks of this agent", LOCAL),
-    ("This agent", AGENT),
+    ("Local services and checks", LOCAL),
+    ("Agent", AGENT),
     ("Catalog", CATALOG),
     ("Health", HEALTH),
     ("Events", EVENTS),
     ("Prepared queries", QUERIES),
     ("Coordinates", COORDINATES),
-    ("Status and operation", OPERATION),
+    ("Status and operator", OPERATION),
     ("Access control", super::acl_requests::ACCESS),
-    ("Networks of containers", NETWORKS),
+    ("Overlay networks", NETWORKS),
 ];
 
 const KEYS: &[Request] = &[
     put(
         "/v1/kv/<key>",
         "/v1/kv/config/color?flags=1",
-        "Writes a value. The answer is `true`, or `false` if a condition didn't hold.",
+        "Writes a value. Returns `true`, or `false` if a condition was not met.",
     )
     .with(&[
         ("flags", "a number that is stored with the value"),
         (
             "cas",
-            "writes only if the key's `ModifyIndex` is this one; 0: only if there is no such key",
+            "writes only if the key has this `ModifyIndex`; 0 means that the key must not exist",
         ),
-        ("acquire", "the id of a session that locks the key"),
-        ("release", "the id of the session that unlocks it"),
+        ("acquire", "locks the key for this session ID"),
+        ("release", "releases the lock of this session ID"),
     ])
     .body("blue"),
     read(
         "/v1/kv/<key>",
         "/v1/kv/config/color?raw",
-        "Reads a key, or all keys below a prefix. Values are in base64. A missing key is 404.",
+        "Reads a key. Values are Base64-encoded, and a missing key returns 404.",
     )
     .with(&[
-        ("raw", "only the value, as it was written"),
-        ("recurse", "all keys that begin with the path"),
-        ("keys", "only the names of these keys"),
-        ("separator", "with `keys`: names are cut after the first of these characters"),
+        ("raw", "returns only the value, without encoding"),
+        ("recurse", "returns all keys with this prefix"),
+        ("keys", "returns only the names of the keys with this prefix"),
+        ("separator", "with `keys`, truncates each name after the first separator"),
     ]),
-    request(
-        "DELETE",
-        "/v1/kv/<key>",
-        "/v1/kv/config/?recurse",
-        "Deletes a key, or all keys below a prefix.",
-    )
-    .with(&[
-        ("recurse", "deletes all keys that begin with the path"),
-        ("cas", "deletes only if the key's `ModifyIndex` is this one"),
+    request("DELETE", "/v1/kv/<key>", "/v1/kv/config/?recurse", "Deletes a key.").with(&[
+        ("recurse", "deletes all keys with this prefix"),
+        ("cas", "deletes only if the key has this `ModifyIndex`"),
     ]),
 ];
 
 const TRANSACTIONS: &[Request] = &[put(
     "/v1/txn",
     "/v1/txn",
-    "Applies up to 128 operations on keys, nodes, services and checks, all or none. If one fails, the answer has \
-     status 409 and names it. Values are in base64.",
+    "Atomically applies up to 128 operations on keys, nodes, services and checks. If an operation fails, the 409 \
+         response identifies it. Values are Base64-encoded.",
 )
 .body(r#"[{"KV":{"Verb":"set","Key":"config/size","Value":"NDI="}},{"KV":{"Verb":"get","Key":"config/size"}}]"#)];
 
@@ -177,14 +172,14 @@ const SESSIONS: &[Request] = &[
     put(
         "/v1/session/create",
         "/v1/session/create",
-        "Creates a session, which locks keys. It ends with its TTL, with its node or with its checks; its locks are \
-         released then, or their keys deleted (`Behavior`).",
+        "Creates a session for locking keys. The session ends when its TTL expires, or when its node or one of its checks \
+         fails. `Behavior` decides whether its keys are then unlocked or deleted.",
     )
     .body(r#"{"Name":"job","TTL":"30s","Behavior":"release","LockDelay":"15s"}"#),
     put(
         "/v1/session/renew/<id>",
         "/v1/session/renew/adf4238a-882b-9ddc-4a5d-5b6758e4159e",
-        "Starts the session's TTL again.",
+        "Resets the session's TTL.",
     ),
     read(
         "/v1/session/info/<id>",
@@ -204,54 +199,54 @@ const LOCAL: &[Request] = &[
     put(
         "/v1/agent/service/register",
         "/v1/agent/service/register",
-        "Registers a service of this host, with its checks. The agent keeps it over restarts and puts it into the \
-         catalog.",
+        "Registers a service and its checks on this host. The agent adds the service to the catalog, and remembers it \
+         across restarts.",
     )
-    .with(&[("replace-existing-checks", "removes the service's checks that the body doesn't name")])
+    .with(&[("replace-existing-checks", "removes existing checks that are not in the body")])
     .body(r#"{"ID":"web1","Name":"web","Port":8080,"Tags":["v2"],"Check":{"CheckID":"web1-alive","TTL":"30s"}}"#),
     get("/v1/agent/services", "/v1/agent/services", "Lists the services of this agent.").with(&[FILTER]),
     get(
         "/v1/agent/service/<id>",
         "/v1/agent/service/web1",
-        "Reads one service of this agent. Its `ContentHash` changes with it.",
+        "Reads one service of this agent.",
     )
     .with(&[
-        ("hash", "waits until the service's `ContentHash` is different from this one"),
+        ("hash", "waits until the service's `ContentHash` differs from this value"),
         ("wait", "the maximum time to wait, such as `30s`"),
     ]),
     get(
         "/v1/agent/health/service/id/<id>",
         "/v1/agent/health/service/id/web1",
-        "Reads the status of one service: 200 if it is passing, 429 with a warning, 503 if it is critical.",
+        "Returns a service's health as the status code: 200 for passing, 429 for warning, 503 for critical.",
     )
-    .with(&[("format", "`text`: only the status")])
+    .with(&[("format", "`text` returns only the status")])
     .completion(Completion::Status(503)),
     get(
         "/v1/agent/health/service/name/<name>",
         "/v1/agent/health/service/name/web?format=text",
-        "Reads the status of all local services with this name. The worst status decides.",
+        "Returns the worst health of all local services with this name.",
     )
-    .with(&[("format", "`text`: only the status")])
+    .with(&[("format", "`text` returns only the status")])
     .completion(Completion::Status(503)),
     put(
         "/v1/agent/check/register",
         "/v1/agent/check/register",
-        "Registers a health check. It has one of `TTL`, `HTTP`, `TCP`, `UDP`, `GRPC`, `H2PING`, `Args`, \
-         `DockerContainerID` and `AliasService`.",
+        "Registers a health check. Set one of `TTL`, `HTTP`, `TCP`, `UDP`, `GRPC`, `H2PING`, `Args`, `DockerContainerID` \
+         or `AliasService`.",
     )
     .body(r#"{"ID":"disk","Name":"Free disk space","ServiceID":"web1","TTL":"10m"}"#),
     get("/v1/agent/checks", "/v1/agent/checks", "Lists the checks of this agent.").with(&[FILTER]),
-    put("/v1/agent/check/pass/<id>", "/v1/agent/check/pass/web1-alive", "Reports that a TTL check passes.")
+    put("/v1/agent/check/pass/<id>", "/v1/agent/check/pass/web1-alive", "Sets a TTL check to passing.")
         .with(NOTE),
-    put("/v1/agent/check/warn/<id>", "/v1/agent/check/warn/disk?note=91%25", "Reports a warning.").with(NOTE),
-    put("/v1/agent/check/fail/<id>", "/v1/agent/check/fail/disk?note=full", "Reports a failure.").with(NOTE),
-    put("/v1/agent/check/update/<id>", "/v1/agent/check/update/disk", "Reports a status with a long output.")
+    put("/v1/agent/check/warn/<id>", "/v1/agent/check/warn/disk?note=91%25", "Sets a TTL check to warning.").with(NOTE),
+    put("/v1/agent/check/fail/<id>", "/v1/agent/check/fail/disk?note=full", "Sets a TTL check to critical.").with(NOTE),
+    put("/v1/agent/check/update/<id>", "/v1/agent/check/update/disk", "Sets a TTL check's status and output.")
         .body(r#"{"Status":"passing","Output":"17 GB free"}"#),
     put("/v1/agent/check/deregister/<id>", "/v1/agent/check/deregister/disk", "Removes a check."),
     put(
         "/v1/agent/service/maintenance/<id>",
         "/v1/agent/service/maintenance/web1?enable=false",
-        "Takes a service out of use, or back into it: maintenance is a critical check.",
+        "Turns maintenance mode on or off for a service. Maintenance mode adds a critical check.",
     )
     .with(&[("enable", "`true` or `false`; required"), ("reason", "the check's text")]),
     put(
@@ -267,58 +262,58 @@ const AGENT: &[Request] = &[
         "/v1/agent/self",
         "Reads the agent's configuration, coordinate and statistics.",
     ),
-    get("/v1/agent/version", "/v1/agent/version", "Reads the program's version."),
-    get("/v1/agent/host", "/v1/agent/host", "Reads the host's memory, processors and disk."),
+    get("/v1/agent/version", "/v1/agent/version", "Reads the agent's version."),
+    get("/v1/agent/host", "/v1/agent/host", "Reads the host's memory, CPU and disk statistics."),
     get(
         "/v1/agent/members",
         "/v1/agent/members",
-        "Lists the members of the cluster as this agent knows them.",
+        "Lists the cluster members known to this agent.",
     )
-    .with(&[("wan", "the servers of all datacenters"), ("segment", "`_all` or empty")]),
+    .with(&[("wan", "lists the servers of all datacenters"), ("segment", "`_all` or empty")]),
     put(
         "/v1/agent/join/<address>",
         "/v1/agent/join/127.0.0.1",
         "Joins the cluster that the address belongs to.",
     )
-    .with(&[("wan", "links this datacenter to that of the server at the address")]),
+    .with(&[("wan", "links with the datacenter of the server at this address")]),
     put(
         "/v1/agent/force-leave/<node>",
         "/v1/agent/force-leave/h7",
-        "Makes a member that failed leave the cluster at once. An unknown name is an error.",
+        "Removes a failed member from the cluster immediately. An unknown name is an error.",
     )
     .with(&[
-        ("prune", "removes it from the list of members too"),
-        ("wan", "takes the name only as `NODE.DATACENTER`"),
+        ("prune", "also removes it from the member list"),
+        ("wan", "expects the name as `NODE.DATACENTER`"),
     ])
     .completion(Completion::Status(500)),
     put(
         "/v1/agent/maintenance",
         "/v1/agent/maintenance?enable=false",
-        "Takes the whole node out of use, or back into it.",
+        "Turns maintenance mode on or off for the whole node.",
     )
     .with(&[("enable", "`true` or `false`; required"), ("reason", "the check's text")]),
     put(
         "/v1/agent/reload",
         "/v1/agent/reload",
-        "Reads the configuration files again, as SIGHUP does.",
+        "Reloads the configuration files, like SIGHUP.",
     ),
     get("/v1/agent/metrics", "/v1/agent/metrics", "Reads the metrics under Consul's names.").with(
-        &[("format", "`prometheus`: as text, if `telemetry.prometheus_retention_time` is above 0")],
+        &[("format", "`prometheus` returns Prometheus format, if `telemetry.prometheus_retention_time` is above 0")],
     ),
     get(
         "/v1/agent/metrics/stream",
         "/v1/agent/metrics/stream",
-        "Sends the metrics every ten seconds.",
+        "Streams the metrics every ten seconds.",
     )
     .completion(Completion::Streams),
     get(
         "/v1/agent/monitor",
         "/v1/agent/monitor?loglevel=warn",
-        "Sends the agent's log as it is written.",
+        "Streams the agent's log.",
     )
     .with(&[
         ("loglevel", "`trace`, `debug`, `info`, `warn` or `err`"),
-        ("logjson", "lines in JSON"),
+        ("logjson", "formats the lines as JSON"),
     ])
     .completion(Completion::Streams),
     put("/v1/agent/leave", "/v1/agent/leave", "Leaves the cluster and stops the agent.")
@@ -329,25 +324,25 @@ const CATALOG: &[Request] = &[
     put(
         "/v1/catalog/register",
         "/v1/catalog/register",
-        "Writes a node, a service or checks into the catalog. This is for hosts without an agent; an agent corrects \
-         what others write about its node.",
+        "Adds a node, service or checks to the catalog. Use this only for hosts without an agent, because an agent \
+         reverts outside changes to its node.",
     )
     .body(
         r#"{"Node":"h9","Address":"10.0.0.9","Service":{"ID":"db1","Service":"db","Port":5432},
  "Check":{"Name":"db alive","Status":"passing","ServiceID":"db1"}}"#,
     ),
-    get("/v1/catalog/datacenters", "/v1/catalog/datacenters", "Lists the datacenters, the nearest first."),
+    get("/v1/catalog/datacenters", "/v1/catalog/datacenters", "Lists the datacenters, nearest first."),
     read("/v1/catalog/nodes", "/v1/catalog/nodes", "Lists the nodes.").with(&[FILTER, NEAR, META]),
     read("/v1/catalog/services", "/v1/catalog/services", "Lists the names of services with their tags.")
         .with(&[FILTER, META]),
     read("/v1/catalog/service/<name>", "/v1/catalog/service/db", "Lists the instances of a service.")
-        .with(&[("tag", "a tag that an instance must have; may be repeated"), FILTER, NEAR, META]),
-    read("/v1/catalog/connect/<service>", "/v1/catalog/connect/db", "Lists the mesh proxies that are registered for a service.")
+        .with(&[("tag", SHARED), FILTER, NEAR, META]),
+    read("/v1/catalog/connect/<service>", "/v1/catalog/connect/db", "Lists a service's mesh proxies.")
         .with(&[FILTER, NEAR, META]),
-    read("/v1/catalog/node/<node>", "/v1/catalog/node/h9", "Reads a node and its services by id.").with(&[FILTER]),
+    read("/v1/catalog/node/<node>", "/v1/catalog/node/h9", "Reads a node with its services, keyed by ID.").with(&[FILTER]),
     read("/v1/catalog/node-services/<node>", "/v1/catalog/node-services/h9", "Reads a node and a list of its services.")
         .with(&[FILTER]),
-    put("/v1/catalog/deregister", "/v1/catalog/deregister", "Removes a node, or a service or check of it, from the catalog.")
+    put("/v1/catalog/deregister", "/v1/catalog/deregister", "Removes a node, service or check from the catalog.")
         .body(r#"{"Node":"h9"}"#),
 ];
 
@@ -359,7 +354,7 @@ const HEALTH: &[Request] = &[
     )
     .with(&[
         ("passing", "only instances whose checks all pass"),
-        ("tag", "a tag that an instance must have; may be repeated"),
+        ("tag", SHARED),
         FILTER,
         NEAR,
         META,
@@ -367,7 +362,7 @@ const HEALTH: &[Request] = &[
     read(
         "/v1/health/connect/<service>",
         "/v1/health/connect/db",
-        "Lists the mesh proxies that are registered for a service, with their nodes and checks.",
+        "Lists a service's mesh proxies with their nodes and checks.",
     )
     .with(&[("passing", "only proxies whose checks all pass"), FILTER, NEAR, META]),
     read("/v1/health/checks/<service>", "/v1/health/checks/db", "Lists the checks of a service.")
@@ -389,15 +384,15 @@ const EVENTS: &[Request] = &[
         "Sends an event to all agents.",
     )
     .with(&[
-        ("node", "a regular expression for the names of the nodes that receive it"),
-        ("service", "a regular expression for a service that these nodes must have"),
-        ("tag", "a regular expression for a tag of that service"),
+        ("node", "limits delivery to nodes that match this regular expression"),
+        ("service", "limits delivery to nodes with a matching service"),
+        ("tag", "also requires a matching tag on that service"),
     ])
     .body("v2"),
     get(
         "/v1/event/list",
         "/v1/event/list?name=deploy",
-        "Lists the last events that this agent received.",
+        "Lists the recent events that this agent received.",
     )
     .with(&[
         ("name", "only events of this name"),
@@ -411,11 +406,15 @@ const QUERIES: &[Request] = &[
         "POST",
         "/v1/query",
         "/v1/query",
-        "Stores a query for a service under a name. With a `Template`, one query serves many names.",
+        "Saves a service query under a name. With a `Template`, one query matches many names.",
     )
     .body(r#"{"Name":"nearest-db","Service":{"Service":"db","Near":"_agent","OnlyPassing":true}}"#),
     read("/v1/query", "/v1/query", "Lists the stored queries."),
-    read("/v1/query/<id>", "/v1/query/8f246b77-f3e1-ff88-5b48-8ec93abf3e05", "Reads a stored query."),
+    read(
+        "/v1/query/<id>",
+        "/v1/query/8f246b77-f3e1-ff88-5b48-8ec93abf3e05",
+        "Reads a stored query.",
+    ),
     put(
         "/v1/query/<id>",
         "/v1/query/8f246b77-f3e1-ff88-5b48-8ec93abf3e05",
@@ -428,7 +427,11 @@ const QUERIES: &[Request] = &[
         "Runs a stored query, by id or by name.",
     )
     .with(&[("limit", "the maximum number of instances"), NEAR]),
-    get("/v1/query/<id>/explain", "/v1/query/nearest-db/explain", "Shows the query that a name resolves to."),
+    get(
+        "/v1/query/<id>/explain",
+        "/v1/query/nearest-db/explain",
+        "Shows the query that a name resolves to.",
+    ),
     request(
         "DELETE",
         "/v1/query/<id>",
@@ -438,7 +441,7 @@ const QUERIES: &[Request] = &[
 ];
 
 const COORDINATES: &[Request] = &[
-    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the coordinates of the servers of all datacenters. Only the distances from this datacenter are measured."),
+    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the server coordinates of all datacenters. Only distances from this datacenter are measured."),
     read("/v1/coordinate/nodes", "/v1/coordinate/nodes", "Lists the coordinates of all nodes."),
     put("/v1/coordinate/update", "/v1/coordinate/update", "Writes the coordinates of a node.").body(
         r#"{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#,
@@ -447,30 +450,30 @@ const COORDINATES: &[Request] = &[
 ];
 
 const OPERATION: &[Request] = &[
-    get("/v1/status/leader", "/v1/status/leader", "Reads the address of the leader; empty if there is none."),
+    get("/v1/status/leader", "/v1/status/leader", "Returns the leader's address, or an empty string if there is no leader."),
     get("/v1/status/peers", "/v1/status/peers", "Lists the addresses of the servers."),
-    get("/v1/snapshot", "/v1/snapshot", "Saves the whole state as an archive.")
+    get("/v1/snapshot", "/v1/snapshot", "Downloads a snapshot of the cluster state.")
         .with(&[("stale", "any server may answer")]),
-    put("/v1/snapshot", "/v1/snapshot", "Replaces the whole state by that of an archive. Archives of Consul work too.")
+    put("/v1/snapshot", "/v1/snapshot", "Replaces the cluster state with a snapshot. Consul's snapshots work too.")
         .body("@backup.snap"),
-    get("/v1/operator/raft/configuration", "/v1/operator/raft/configuration", "Lists the servers with their votes.")
+    get("/v1/operator/raft/configuration", "/v1/operator/raft/configuration", "Lists the servers, and whether each one is a voter.")
         .with(&[("stale", "any server may answer")]),
     request(
         "DELETE",
         "/v1/operator/raft/peer",
         "/v1/operator/raft/peer?address=10.0.0.7:8300",
-        "Removes a dead server. An unknown one is an error.",
+        "Removes a dead server. An unknown server is an error.",
     )
     .with(&[("id", "the server's id"), ("address", "the server's address, instead of its id")])
     .completion(Completion::Status(500)),
     put(
         "/v1/operator/raft/transfer-leader",
         "/v1/operator/raft/transfer-leader",
-        "Makes another server the leader. With a single server this is an error.",
+        "Transfers leadership to another server. Fails if there is only one server.",
     )
     .with(&[("id", "the id of the new leader")])
     .completion(Completion::Status(500)),
-    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "Makes another server the leader, like PUT.")
+    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "Same as `PUT`.")
         .completion(Completion::Status(500)),
     get(
         "/v1/operator/autopilot/configuration",
@@ -478,21 +481,21 @@ const OPERATION: &[Request] = &[
         "Reads the settings of autopilot, which adds and removes servers.",
     ),
     put("/v1/operator/autopilot/configuration", "/v1/operator/autopilot/configuration", "Changes the settings of autopilot.")
-        .with(&[("cas", "writes only if its `ModifyIndex` is this one")])
+        .with(&[("cas", "writes only if the settings have this `ModifyIndex`")])
         .body(r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","ServerStabilizationTime":"10s"}"#),
-    get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads whether each server is healthy: 200, or 429 if one isn't."),
+    get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads each server's health. Returns 429 if any server is unhealthy."),
     get("/v1/operator/usage", "/v1/operator/usage", "Counts the nodes, services and instances.")
-        .with(&[("global", "also those that the token may read in other datacenters")]),
-    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the health of the servers with more details."),
+        .with(&[("global", "includes other datacenters, as far as the token allows")]),
+    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the servers' health in more detail."),
     request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip key on all members.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
-    get("/v1/operator/keyring", "/v1/operator/keyring", "Lists the keys, and how many members have each.")
-        .with(&[("local-only", "asks only this agent"), ("relay-factor", "0 to 5; accepted and not needed")]),
-    put("/v1/operator/keyring", "/v1/operator/keyring", "Makes an installed key the one that members encrypt with.")
+    get("/v1/operator/keyring", "/v1/operator/keyring", "Lists the gossip keys, and how many members have each.")
+        .with(&[("local-only", "asks only this agent"), ("relay-factor", "0 to 5; ignored")]),
+    put("/v1/operator/keyring", "/v1/operator/keyring", "Makes an installed gossip key the one used for encryption.")
         .with(RELAY)
         .body(r#"{"Key":"WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4="}"#),
-    request("DELETE", "/v1/operator/keyring", "/v1/operator/keyring", "Removes a key that isn't in use.")
+    request("DELETE", "/v1/operator/keyring", "/v1/operator/keyring", "Removes an unused gossip key.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
 ];
@@ -502,44 +505,40 @@ const NETWORKS: &[Request] = &[
     put(
         "/v1/internal/network/<name>",
         "/v1/internal/network/shop",
-        "Creates a [network](networks.md) that containers on all hosts share. The body is optional: \
-         `Subnet` (by default a free one), `IPv6Subnet` or `EnableIPv6` (a free prefix), and \
-         `Internal`, as with `docker network create --internal`.",
+        "Creates an [overlay network](overlay-networks.md). The optional body can set `Subnet`, `IPv6Subnet`, \
+         `EnableIPv6` and `Internal`, as with `docker network create`. Free subnets are chosen by default.",
     )
     .body(r#"{"Subnet":"10.5.0.0/16"}"#),
     get("/v1/internal/network/", "/v1/internal/network/", "Lists the networks with their subnets."),
     get(
         "/v1/internal/network/<name>",
         "/v1/internal/network/shop",
-        "Reads one network. `Hosts` lists the hosts that use it, with their address blocks. An \
-         unknown name is 404.",
+        "Reads a network. `Hosts` lists the hosts that use it, with their address blocks. An unknown name returns 404.",
     ),
     get(
         "/v1/internal/network-problems",
         "/v1/internal/network-problems",
-        "Lists the problems that hosts have found without a test, each with `Problem` and `Cure`.",
+        "Lists the network problems that hosts have detected on their own, each with a `Problem` and a `Cure`.",
     ),
     get(
         "/v1/internal/network-encryption",
         "/v1/internal/network-encryption",
-        "Says whether the traffic of containers is encrypted between hosts.",
+        "Reports whether container traffic between hosts is encrypted.",
     ),
     put(
         "/v1/internal/network-check",
         "/v1/internal/network-check",
-        "Tests the connections between all hosts with networks, as `portolan network check` does. \
-         This takes some seconds if something is broken. If no host takes part in networks, the \
-         status is 400.",
+        "Runs `portolan network check`, which takes a few seconds if a connection is broken. Returns 400 if no host has \
+         overlay networking.",
     )
     .completion(Completion::Status(400)),
     put(
         "/v1/internal/network-attach/<container>",
         "/v1/internal/network-attach/web",
-        "Gives a running container of this host one more interface, as `portolan network attach` \
-         does. The body has one of `Network`, `Bridge` and `Macvlan`. It may have `Address`, which \
-         `Bridge` requires; with `Network` also `Aliases`, otherwise `Gateway`, `Mac` and \
-         `Interface`. Only root and users of Docker's socket on this host may send it; others get \
-         403. An unknown container is 404.",
+        "Adds an interface to a running container on this host, like `portolan network attach`. Set one of `Network`, \
+         `Bridge` or `Macvlan`. `Address` is optional, except with `Bridge`. `Network` also accepts `Aliases`; the other \
+         two accept `Gateway`, `Mac` and `Interface`. Returns 403 unless you are root or can use this host's Docker \
+         socket, and 404 for an unknown container.",
     )
     .body(r#"{"Network":"shop","Aliases":["front"]}"#)
     .completion(Completion::Status(404)),
@@ -547,8 +546,8 @@ const NETWORKS: &[Request] = &[
         "DELETE",
         "/v1/internal/network/<name>",
         "/v1/internal/network/shop",
-        "Removes a network. If containers use it, or if it doesn't exist, the status is 400.",
+        "Removes a network. Returns 400 if the network is in use or doesn't exist.",
     ),
 ];
 
-const RELAY: &[Parameter] = &[("relay-factor", "0 to 5; accepted and not needed")];
+const RELAY: &[Parameter] = &[("relay-factor", "0 to 5; ignored")];

@@ -80,7 +80,7 @@ impl Endpoint {
     }
 }
 
-const MESH: &str = "there is no service mesh";
+const MESH: &str = "no service mesh";
 
 const KV: &str = "api::kv differential::http::kv";
 const TXN: &str = "api::txn differential::http::txn";
@@ -249,7 +249,7 @@ const MESH_ROWS: &[Endpoint] = &[
     no("GET", "/v1/connect/ca/roots", MESH),
     no("GET POST", "/v1/discovery-chain/<service>", MESH),
     no("GET", "/v1/internal/federation-states", MESH),
-    no("GET", "/v1/internal/ui/nodes", "only Consul's own web interface uses it"),
-    no("GET", "/v1/internal/ui/node/<node>", "only Consul's own web interface uses it"),
-    no("GET", "/v1/internal/ui/services", "only Consul's own web interface uses it"),
+    no("GET", "/v1/internal/ui/nodes", "only for Consul's web UI"),
+    no("GET", "/v1/internal/ui/node/<node>", "only for Consul's web UI"),
+    no("GET", "/v1/internal/ui/services", "only for Consul's web UI"),
 ];
