@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::harness::{program, skip};
 use crate::real_clients::peers;
 
-const HEADING: &str = "### What is left out";
+const HEADING: &str = "### Unsupported commands and flags";
 
 /// The commands of a help text, and its flags in both forms.
 fn listed(program: &[&Path], command: Option<&str>) -> (BTreeSet<String>, BTreeSet<String>) {
