@@ -1,15 +1,19 @@
-//! Runs the commands of `docs/consul-recipes.md`, in the order of the page.
+//! Runs the recipes for the cluster's state in `docs/backups.md`, and those for lost servers in `docs/high-availability.md`.
 
 use super::fleet::{Member, SERVER};
 use crate::harness::is_consul;
 
-const PAGE: &str = include_str!("../../docs/consul-recipes.md");
+const BACKUPS: &str = include_str!("../../docs/backups.md");
+const RECOVERY: &str = include_str!("../../docs/high-availability.md");
 
 /// Runs the `sh` blocks of a section on a host. The test takes the place of systemd, and has its own folders.
-async fn follow(title: &str, host: &mut Member) {
-    let section = PAGE.split("\n## ").find(|section| section.starts_with(title)).unwrap();
+async fn follow(page: &str, title: &str, host: &mut Member) {
+    let (_, rest) = page.split_once(&format!("\n## {title}\n")).expect("the page has the section");
+    let section = rest.split_once("\n##").map_or(rest, |(section, _)| section);
     let blocks = section.split("```").filter_map(|block| block.strip_prefix("sh\n"));
-    for line in blocks.flat_map(str::lines) {
+    let lines: Vec<_> = blocks.flat_map(str::lines).collect();
+    assert!(!lines.is_empty(), "the section {title:?} has no commands");
+    for line in lines {
         let line = line
             .replace("/var/lib/portolan", host.agent.data_dir().to_str().unwrap())
             .replace("/var/backups", host.config.path().to_str().unwrap());
@@ -36,9 +40,9 @@ async fn the_recipes_for_ordinary_servers_keep_the_data() {
     }
     let mut h1 = Member::create("h1").await;
     h1.wait_for(&["kv", "put", "a", "saved"], "Success").await;
-    follow("Back up", &mut h1).await;
+    follow(BACKUPS, "Back up the cluster", &mut h1).await;
     h1.run(&["kv", "put", "a", "later"]).await;
-    follow("Restore", &mut h1).await;
+    follow(BACKUPS, "Restore the cluster", &mut h1).await;
     assert_eq!(h1.run(&["kv", "get", "a"]).await, "saved\n");
 
     let line = h1.line().await;
@@ -52,12 +56,12 @@ async fn the_recipes_for_ordinary_servers_keep_the_data() {
     h3.agent.kill().await;
     h1.wait_for(&["members", "-status=failed|left"], "h3").await;
     h1.agent.wait_until_ready().await;
-    follow("A server is lost", &mut h1).await;
+    follow(RECOVERY, "Replace a lost server", &mut h1).await;
     h1.wait_for_hosts(&["h1 server voter", "h2 server voter", "h4 server voter"]).await;
 
     h2.agent.kill().await;
     h4.agent.kill().await;
-    follow("The majority is lost", &mut h1).await;
+    follow(RECOVERY, "Recover from a lost quorum", &mut h1).await;
     h1.wait_for_hosts(&["h1 server voter"]).await;
     assert_eq!(h1.run(&["kv", "get", "a"]).await, "saved\n");
 }
