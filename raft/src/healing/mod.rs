@@ -26,6 +26,23 @@
 //!   node. Clients of etcd also know their members by these numbers.
 //! - **A torn end is a doubt, but a clean end is not.** Otherwise no two of three nodes could go on after any
 //!   power cut. So records that vanish without a trace, in the last second before a power cut, go unnoticed.
+//!
+//! # What an operator sees
+//!
+//! | what is damaged | what the node does |
+//! |---|---|
+//! | the state or the snapshot, while it runs | It rewrites both from memory. |
+//! | the log, while it runs | It restarts, by itself or through systemd. |
+//! | any of these, at the start | It copies its files to `damaged/`, keeps what is whole, and gets the rest from the leader. |
+//! | its data differs from the majority's | It restarts, moves its files to `damaged/`, and gets everything from the leader. |
+//! | its ids, its keys, `member.json` or `server.json` | At its next start, it uses the file whose name ends in `.spare`. |
+//!
+//! A node that has lost its superblock may have lost a vote, so it first needs an answer from all voters. A node that lacks entries
+//! founds no cluster.
+//!
+//! A node without other voters rebuilds its state from the snapshot and the log, and drops a damaged part of the log that the state
+//! already covers. The state and the snapshot share their large files. If one of those is damaged at the start, and the log no longer
+//! begins with the first write, such a node needs a backup.
 
 mod folder;
 mod healer;

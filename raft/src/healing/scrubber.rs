@@ -2,6 +2,8 @@
 //!
 //! Memory has all that the state's files, the snapshot and the small records have, so those are written anew at
 //! once. A damaged log stops the node, and its next start repairs it.
+//!
+//! It reads at most 25 MiB a second. After each pass it pauses 200 times as long as the pass took, and at least a minute.
 
 use std::sync::Arc;
 use std::time::Duration;

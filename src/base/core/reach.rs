@@ -7,6 +7,9 @@
 //!
 //! A host whose advertised address is not an IPv4 address of its own interface also has a *tunnel address*. It
 //! stands for the host in the networks of containers, and leads to it through WireGuard where no direct way exists.
+//!
+//! The tunnel address is in 247.0.0.0/8, and is derived from the node id. `members --detailed` shows it in the tag `reach`. A host at
+//! home also has it as its address in `members` and in the catalog.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,7 @@
 //! The data folder: the configured one, or a temporary one with `-dev`.
+//!
+//! A new folder gets mode 0700. An existing folder is closed to all but its owner and its group. If it contains a configured socket, or
+//! is shared like `/tmp`, the agent only warns.
 
 use std::fs::{self, Permissions};
 use std::io;

@@ -2,6 +2,9 @@
 //!
 //! The warning goes to the log and to `/v1/agent/self`. In a secure cluster it also goes to the catalog, so that
 //! `status` shows it on every host. Other clusters keep exactly the metadata that Consul would have.
+//!
+//! The rights of the anonymous token and of the agent's default token count as rights without a token. HTTPS with `verify_incoming`
+//! causes no warning. A firewall doesn't end the warning, because the agent can't see whom the firewall admits.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -1,4 +1,6 @@
 //! The damage that the servers have found in their data.
+//!
+//! `status` warns while a server repairs a file, and then shows a note for 24 hours. Both name the host and the file.
 
 use base::model::{DataFinding, DataFindings};
 

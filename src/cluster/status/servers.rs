@@ -1,4 +1,11 @@
 //! What is wrong with the servers, and what slows them down.
+//!
+//! Only a voter that has caught up helps the cluster to survive a failure. So it is a warning if a server has no vote yet, doesn't
+//! answer the leader, can't connect to it, lags behind it, or is repairing damaged files. A sync of a second or more, and three
+//! elections in a minute, are warnings too.
+//!
+//! The API and the metrics stop reporting a leader about three seconds after the quorum is lost. The leader logs each server that
+//! doesn't answer once a minute, and every attempt at the log level `debug`.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Compares the local registrations with the catalog (pure), and sends the differences.
+//!
+//! A client may change this node through `/v1/catalog/register` or `/v1/catalog/deregister`. The next comparison undoes that, so the
+//! answer to such a request has the header `X-Portolan-Warning`. The ids of services and checks are compared without regard to letter
+//! case.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! The answer comes from the real planner: it gets a state in which the host has long been lost, and plans until
 //! nothing changes. Then the copies are counted again.
+//!
+//! The starting point is the containers that work now. One answer examines up to 200 hosts, and names the hosts that it left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -5,6 +5,20 @@
 //!
 //! A post is a list of encoded parts, of which this version knows the first. The order of the fields in
 //! this file is its format. A later version puts its new figures into a further part.
+//!
+//! The board keeps a sample for three intervals, and a container takes about 70 bytes there. A new leader has the samples again when
+//! the hosts have posted their next ones.
+//!
+//! # What the figures mean
+//!
+//! - A container's memory leaves out cached files that were not used recently, as in `docker stats`. A host's memory is the total minus
+//!   the available memory.
+//! - A container's network and disk traffic count from its start. It has no network figure if it uses the network of the host or of
+//!   another container.
+//! - A host's network traffic is that of its physical devices. Without any, it is that of the device with the widest route.
+//! - While an update runs the old and the new container of a replica side by side, the replica shows the sum of both. For memory, it
+//!   shows the higher of the two.
+//! - An unknown figure is left out, and never shown as 0. A new container has figures after at most four seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

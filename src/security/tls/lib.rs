@@ -15,6 +15,18 @@
 //! | `issue` | new authorities and certificates, for `portolan tls` |
 //!
 //! The certificates that a secure cluster issues to its hosts are in the crate `access`.
+//!
+//! # Compatibility
+//!
+//! - If several options set the same thing, `tls.https` and `tls.internal_rpc` win. Then come `verify_incoming_https` and
+//!   `verify_incoming_rpc`, then `tls.defaults`, and last Consul's other older keys.
+//! - An unsupported `tls_min_version`, an unsupported cipher suite, and an expired certificate in `ca_file` cause only a warning.
+//! - A certificate with a short lifetime causes its warning in the last fifth of that time, instead of 30 days before it expires.
+//! - A client without a certificate gets the alert `certificate required`, as from later versions of Consul. Consul 1.8 sends `bad
+//!   certificate`.
+//! - In a cluster that is not secure, an agent with an HTTPS port but no `cert_file` starts, logs an error, and refuses each handshake.
+//! - The HTTPS port can't be a Unix socket. Over HTTP/2, quotes and angle brackets in a URL must be percent-encoded.
+//! - If the command line is given a CA, it trusts only that one. Otherwise it trusts the public CAs.
 
 mod admission;
 mod client;

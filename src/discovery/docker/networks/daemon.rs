@@ -3,6 +3,29 @@
 //! The Engine is asked, because `daemon.json` lacks its flags and may have changed since its start. It reports its
 //! `default-network-opts` only as options of a new network. So the agent creates and removes one that is only
 //! a configuration, without an interface or a subnet.
+//!
+//! # The options of the Engine
+//!
+//! The manual lists the options that behave differently in a cluster. These are the others.
+//!
+//! - `userland-proxy` and `userland-proxy-path` apply. Without the proxy, two firewall rules let containers reach their host's ports.
+//! - `userns-remap` applies. The `uid` and `gid` of secrets and configs are those inside the container, and volumes keep their owners
+//!   when they move.
+//! - `default-address-pools`, `allow-direct-routing` and `bridge-accept-fwmark` apply to `docker_gwbridge`. `status` reports an overlay
+//!   network with a /16 outside of the pools.
+//! - `iptables` and `ip6tables` apply to Docker's own rules.
+//! - `ip-forward` and `ip-forward-no-drop` apply. `status` reports a host that has published ports and forwards no packets.
+//! - Docker applies `ip`, `mtu`, `icc`, `ip-masq`, `ipv6`, `bridge`, `bip`, `bip6`, `fixed-cidr*` and `default-gateway*` only to its
+//!   default bridge, so they affect only containers with `network_mode: bridge`.
+//! - `dns*`, `resolv-conf` and `host-gateway-ip*` apply, because the agent answers only the names of the cluster.
+//! - `log-driver` and `log-opts` apply, except to the ingress proxy. `json-file` without a `max-size` is rotated.
+//! - The options for runtimes, `init`, ulimits, shared memory, cgroups, seccomp, SELinux, CDI, NRI, `live-restore` and
+//!   `shutdown-timeout` apply, because the host's Engine creates and runs each container.
+//! - The options for registries, proxies, builds and storage apply, because the Engines pull, build and store the images.
+//! - `hosts`, `group`, `tls*`, `authorization-plugins` and `min-api-version` apply to the agent as to any other client.
+//! - `labels`, `node-generic-resources`, `swarm-*`, `network-control-plane-mtu` and `network-diagnostic-port` concern only Docker
+//!   Swarm.
+//! - The options for the daemon's log, metrics, pid file and containerd concern only the Engine's own process.
 
 use std::time::SystemTime;
 

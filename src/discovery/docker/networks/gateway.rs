@@ -1,5 +1,16 @@
 //! Gives the Engine's defaults for bridges to `docker_gwbridge`, which publishes the ports of containers in
 //! the cluster's networks and leads them outside. The Engine leaves them out when it creates that bridge.
+//!
+//! `host_binding_ipv4`, `enable_ip_masquerade`, `host_ipv4`, `gateway_mode_ipv4` and `trusted_host_interfaces` take effect through this
+//! bridge. `driver.mtu` and `container_iface_prefix` apply to all interfaces of the host's containers. Inside an overlay network, that
+//! network's own option takes precedence, and the MTU never exceeds what the hosts can carry.
+//!
+//! Docker can't change a bridge that is in use, so a changed default takes effect only after the containers have stopped. New
+//! containers of Compose projects get a new default address at once, and keep it until they are replaced. If an administrator has
+//! created the bridge, it keeps its subnet and the administrator's options.
+//!
+//! A port that is bound to a default address is never forwarded from or to that host. If no replica runs on the home host, `status`
+//! reports the port as closed there.
 
 use std::collections::BTreeMap;
 

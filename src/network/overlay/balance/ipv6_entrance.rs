@@ -2,6 +2,9 @@
 //!
 //! Between hosts, forwarded connections use IPv4, and the kernel can't translate from one family to the other.
 //! So its rules lead such a connection to this entrance, which connects to the same port over IPv4.
+//!
+//! UDP is not forwarded. So if such a host is the home host, `up` and `ps` print its address for TCP ports, and the address of the
+//! replica's host for UDP ports.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

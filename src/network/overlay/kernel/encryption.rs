@@ -9,6 +9,20 @@
 //!
 //! VXLAN is chosen by its port and not by a mark, because the reload of a firewall removes all tables of
 //! nftables for a moment. If the routing rule is removed instead, the filter drops the plain packets.
+//!
+//! | part | shown by |
+//! |---|---|
+//! | the interface `portolan-wg`, with the unused address 169.254.47.90 | `wg show` |
+//! | a route to each other host | `ip route show table 4790` |
+//! | the rules for UDP port 4789, for the packet mark `0x1000`, and for tunnel addresses | `ip rule` |
+//! | the rule `portolan-relay`, on servers in a cluster with tunnel addresses | `iptables -S FORWARD` |
+//! | the chains that set the packet mark, and the connection marks `0x1000` and `0x800` | `nft list table inet portolan-tunnel` |
+//!
+//! These parts outlive the agent, and the agent restores any that another program removes. Other VXLAN traffic between the same hosts,
+//! such as that of Docker Swarm, goes through WireGuard too.
+//!
+//! WireGuard lowers the MTU of containers, even if their network asks for a larger one. Running containers get the new MTU when the
+//! encryption is turned on or off.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,7 @@
 //! Explains the reports of the hosts: which of them can't encrypt, where packets get lost, and which host is to blame.
+//!
+//! The host that a problem names first gets no new replicas until its probes arrive again. If an agent and a server lose the same
+//! number of probes, the agent is named first.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,6 +9,10 @@
 //!
 //! Hosts need not agree on the schedule, and some versions know only the first one. A host that probes all others gets
 //! their replies, and its own probes count as replies.
+//!
+//! With up to 100 hosts, `status` reports a fault within half a minute, and each further hundred hosts add as much. When hosts take
+//! turns, a fault between only two of 200 hosts can go unnoticed for 200 s. If it blocks only one direction, the sender may be blamed
+//! for a few seconds.
 
 use std::time::Duration;
 

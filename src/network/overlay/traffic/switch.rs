@@ -1,4 +1,8 @@
 //! Turns the encryption of a running cluster on or off, one stage at a time.
+//!
+//! The hosts first send each other probes the new way. If a probe doesn't arrive, the switch reports the cause and returns to the
+//! previous setting. When encryption is being turned off, connections wait during that test. Encryption can't be turned off while a
+//! host needs WireGuard to reach the others. Restoring a snapshot doesn't change the setting of a running cluster.
 
 use base::model::Feature;
 pub use netspec::TrafficSwitch;

@@ -2,6 +2,27 @@
 //!
 //! A problem whose alert is open has to get clearly better before it counts as gone, and what can't be
 //! seen at the moment doesn't count as gone either.
+//!
+//! | alert | opens | ends |
+//! |---|---|---|
+//! | `quorum_at_risk` | after 6 s | when the server has caught up, or was removed |
+//! | `replicas_differ` | when no majority has the same data | when a comparison of all servers finds a majority |
+//! | `host_down` | after 6 s, or 12 s for the Engine | when the host is back, or was removed |
+//! | `datacenter_down` | after 6 s without any path | when requests arrive again, or after `unlink` |
+//! | `etcd_full` | when the quota or an alarm stops writes | when writes are accepted |
+//! | `zookeeper_full` | at 99 % of the quota | below 95 % |
+//! | `etcd_nearly_full`, `zookeeper_nearly_full` | at 70 % | below 65 % |
+//! | `disk_full` | at 90 %, on a host with `--docker` | below 85 % |
+//! | `disk_damaged` | when a damaged file is found | when it is repaired, and 24 hours have passed |
+//! | `update_failed` for `etcd` or `zookeeper` | when the port has waited ten minutes for an older server | when the port opens |
+//! | `backup_failed` | see below | when a backup succeeds |
+//! | `site_unreachable` | after 12 s; see below | when visitors reach the site |
+//!
+//! `backup_failed` opens if a backup, its test, a pruning or a check has failed, if the last backup may lack data, or if no backup has
+//! succeeded for two intervals and ten minutes.
+//!
+//! `site_unreachable` opens if no entry host serves the name, if DNS leads to an address that doesn't serve it, if all replicas of its
+//! service have exited, if its login service is missing, or if an order has failed while the site has no valid certificate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

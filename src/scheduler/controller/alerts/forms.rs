@@ -2,6 +2,16 @@
 //!
 //! Texts have parts that containers or their images have chosen. No such part is in a header, mentions a
 //! person, or is read as markup.
+//!
+//! | form | chosen for a URL like | message |
+//! |---|---|---|
+//! | `slack` | `https://hooks.slack.com/services/…` | plain text |
+//! | `discord` | `https://discord.com/api/webhooks/…` | a block of code |
+//! | `ntfy` | `https://ntfy.DOMAIN/TOPIC` | plain text, with high priority if an alert is critical |
+//! | `alertmanager` | `http://HOST:9093`, `…/api/v2/alerts` | one alert for each of ours |
+//!
+//! Alertmanager gets each open alert again every minute, and the alert expires there an hour after it was last sent. All times are sent
+//! on Alertmanager's clock, which is read with a `HEAD` request, so the two clocks may differ.
 
 use std::collections::BTreeMap;
 

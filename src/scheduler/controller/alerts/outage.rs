@@ -3,6 +3,8 @@
 //! Of the servers that gossip has alive, the one that has run longest sends. A server that comes back
 //! during the outage is younger than those that have seen it begin, and so stays silent. The webhooks are
 //! in a file, because a replica answers no read after a restart until it has had a leader.
+//!
+//! If the sender dies too, it reports the end of the outage when it is back. Servers that can't reach each other each send the alert.
 
 use std::fs::{self};
 use std::io::{self, ErrorKind};

@@ -1,4 +1,16 @@
 //! Finds what is wrong with the services of projects (pure).
+//!
+//! - `too_few_copies` counts a replica that has no host, waits for its host or for a failed dependency, can't start, is unhealthy, or
+//!   stays down despite its `restart` policy. A replica that is being pulled, started, updated or moved doesn't count, however long
+//!   that takes.
+//! - `no_primary` gives a service that is starting two minutes. `two_primaries` counts only replicas on hosts that are up.
+//!   `primary_changed` ends after a minute.
+//! - `crash_loop` and `out_of_memory` end when the container has run for a minute without the problem, or was replaced.
+//! - `update_failed` opens whether or not the update was rolled back. It ends with the next `up` or `rollback`, or when the fleet
+//!   reaches the state that the command waited for.
+//! - `job_failed` ends when a later run succeeds, or when the container is started again.
+//!
+//! Stopping a service or a project ends its alerts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! The leader announces a mark, and appends it to the log. Each server hashes its state at exactly that entry, while
 //! writes go on. A server that the majority contradicts starts again without its data.
+//!
+//! The hash covers the keys of all protocols. Only servers of the same version are compared.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

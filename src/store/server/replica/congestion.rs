@@ -7,6 +7,9 @@
 //!
 //! A later end is always safe. A host counts its patience from its last renewal, and the others count theirs from the
 //! end of its lease.
+//!
+//! A host renews its lease of 6 s every 1.8 s, and a renewal goes before the other requests of agents. While leases are extended, the
+//! leader logs `hosts renew their leases late`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,6 +1,9 @@
 //! Keeps the changes of hosts and networks, and the gossip key, from clients that have proved nothing.
 //!
 //! The routes follow from their rights, so a new route for operators is covered without another list.
+//!
+//! They are open to root, to the agent's own user, to users who may open Docker's socket, and on the admin socket. A new host limits
+//! its users from its start, until a server sends it the cluster's setting.
 
 use acl::Resource;
 use axum::http::{Method, StatusCode};
