@@ -1,4 +1,10 @@
 //! Decides whether another datacenter may have a link. Both sides of a connection ask. No I/O.
+//!
+//! An invitation without a name admits any datacenter except the one in `primary_datacenter`, because the primary
+//! receives the replication token. After an `unlink`, neither earlier invitations nor `retry_join_wan` admit that
+//! datacenter again.
+//!
+//! A link from `join --wan` proves the gossip key or the certificate again for each connection.
 
 use std::collections::BTreeMap;
 

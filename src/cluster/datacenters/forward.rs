@@ -2,6 +2,11 @@
 //!
 //! A request that surely was not sent is tried again during a takeover, and so is every read. A write that may
 //! have arrived is reported as unknown.
+//!
+//! A read takes one round trip, or more with `near` and some filters. When a connection has been silent for 1 s, or
+//! longer on a slow link, the servers dial again. A request that was already sent waits up to 14 s for the connection
+//! to recover. While a link is down, the pause between two attempts grows from 0.25 s to 10 s, and requests fail with
+//! `Remote DC has no server currently reachable`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

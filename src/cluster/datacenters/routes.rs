@@ -1,4 +1,9 @@
 //! Chooses the way to a datacenter among the connections of all servers. No I/O.
+//!
+//! Requests for a datacenter that was linked by invitation never take a detour, even while that link is down. If
+//! several invited neighbours reach a datacenter, its requests stay with the neighbour that reached it first, so that
+//! no other neighbour can attract them and read their tokens. Only datacenters that were joined with `join --wan` stand
+//! in for each other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Answers the messages that arrive on a link: carries out a request here, or relays it.
+//!
+//! A server to which a majority has been silent for about six seconds answers no other datacenter, not even stale
+//! reads, because it may have missed an `unlink`. Servers whose hosts refuse connections don't count as silent. So the
+//! last server keeps answering when the others have been stopped or have crashed.
 
 use base::codec;
 use base::model::{Command, Unavailable};

@@ -1,4 +1,8 @@
 //! The state of the links, for people and metrics.
+//!
+//! Unlike in Consul, `members --wan` shows a dead datacenter as failed after about 4 s instead of 40 s, and
+//! `force-leave NODE.DATACENTER` marks a failed server as left. Datacenters are sorted by their measured round trip, in
+//! steps of 5 ms, and then by name.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The other datacenters as people see them, and their problems.
+//!
+//! A link of this datacenter that is down is critical. It is only a warning if another datacenter relays the requests
+//! instead, or if the failed link is between two other datacenters. There are also warnings while token replication
+//! fails, and if this agent's DNS lacks the rights to find any service in another datacenter.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,8 @@
 //! A forwarding resolver sends the questions of all its clients over one connection. A question that
 //! waits for another datacenter or for a recursor must not delay the others. Source: RFC 7766,
 //! section 6.2.1.1.
+//!
+//! Up to 32 requests of a connection are in progress at once, and each response is sent as soon as it is ready.
 
 use std::io;
 use std::pin::pin;

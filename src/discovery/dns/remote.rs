@@ -4,6 +4,16 @@
 //! too, so one is used only when the datacenter doesn't answer (`last_known`).
 //! These questions have their own bounds and their own turn for
 //! large answers, so a slow datacenter takes nothing that a local question waits for.
+//!
+//! `web.service.dc2.dc.consul` means the same as `web.service.dc2.consul`. The cached answer is used after one second
+//! without a response. At most 256 questions wait for one datacenter, and fewer if other datacenters are slow too.
+//! Further questions get SERVFAIL immediately.
+//!
+//! A question carries this agent's DNS token. If the other datacenter doesn't know that token, the response is
+//! SERVFAIL. A local token is never sent, so its question is anonymous, and gets NXDOMAIN if the anonymous token may
+//! not read the service. In both cases this agent logs a warning, at most every 100 seconds.
+//!
+//! Reverse lookups never leave the datacenter, so a remote address gets NXDOMAIN, where Consul 1.8 answers SERVFAIL.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //! An image brings its own variables and labels, so these settings are untrusted input. The agent
 //! runs the check as root, and shows its output to everybody. Therefore the settings choose only
 //! what is asked, and never whom: the address and the port always are those of the container.
+//!
+//! With `--network host`, each exposed port counts as the container's own, except the port of the agent's HTTP API. A
+//! path that doesn't begin with `/` makes the check critical, with the reason as its output.
 
 use base::go_format::{GoError, parse_duration_nanos};
 use base::model::host_port;

@@ -4,6 +4,10 @@
 //! cluster, its other ports are found too: at the container's own address there, which only
 //! containers on this network reach. `SERVICE_NETWORK` chooses this address for published ports as
 //! well.
+//!
+//! DNS and prepared queries give other datacenters only published ports, because the same overlay address may belong to
+//! another container there. The catalog and health endpoints show all instances. An instance on a network has the
+//! tagged address `container`, and also `published` if its host publishes the port.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -3,6 +3,9 @@
 //!
 //! The problems become metadata of the node ([`Agent::set_problems`]), where `status` finds them on
 //! every host. A check of the node would take all its services out of DNS.
+//!
+//! The metadata keys begin with `portolan-problem-`. A container counts as looping after three restarts by the Engine,
+//! and until 70 s after the last one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -2,6 +2,10 @@
 //!
 //! An option of Docker's bridges has the same effect here, or it is refused with the reason. An option
 //! that means nothing to Docker is only shown by `docker network inspect`, as with a bridge.
+//!
+//! A bridge option, `host_ipv4` or `host_ipv6` is accepted if its value is Docker's default. `--ipam-opt` is only
+//! shown. These are refused: an MTU that a host can't carry, an IPv6 range or auxiliary address, and an IPv6 subnet
+//! smaller than a /96.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};

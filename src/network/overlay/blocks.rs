@@ -2,6 +2,9 @@
 //!
 //! A single address is a block too, which may lie inside a larger one of another host. Its key stays
 //! when it is given back, with no owner, so the owner of the larger block never uses it again.
+//!
+//! The blocks of a host that has left the cluster go to other hosts only when no block is free. If there is still none,
+//! a host takes single addresses, which needs the servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -7,6 +7,9 @@
 //! A runtime may forget to disconnect a container, or the host may lose its power. The kernel removes
 //! the interface of a container together with its network namespace, so [`Overlay::forget_lost`]
 //! disconnects all containers whose interface is gone.
+//!
+//! After another plugin, the result doesn't list the overlay address, because the plugin `bridge` would then fail its
+//! `CHECK`. A container of `nerdctl` is found by its host name and its id, because `--name` doesn't reach plugins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

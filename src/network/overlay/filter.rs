@@ -2,6 +2,9 @@
 //!
 //! The filter admits the hosts that have a record in the store. This host has its routes from the same
 //! records, so a new host is admitted at the moment at which it can get answers.
+//!
+//! The filter exists from the cluster's first network on. If another program removes the table, the agent restores it
+//! within a second.
 
 use std::time::Duration;
 

@@ -5,6 +5,9 @@
 //! that the Engine doesn't know. Both can be recognized: an address gets its connection at once, and
 //! a connection its container. The Engine's own list finds more, and sooner (`engine`), but only while
 //! the Engine runs.
+//!
+//! If the agent misses the end of a container or its disconnection, the address and the names are free within 10 s, or
+//! within 30 s with CNI.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -3,6 +3,9 @@
 //! The owner of a block gives out its addresses without the store, so only the owner knows whether one
 //! is free. Another host that needs such an address writes a request. The owner gives the address up if
 //! no container has it, and then deletes the request.
+//!
+//! Without the store, a container gets the address that it asks for if it has had that address on this host before. If
+//! another host has taken the address in the meantime, `status` reports the conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

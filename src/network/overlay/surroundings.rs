@@ -2,6 +2,9 @@
 //!
 //! A host publishes this under its lease. Nobody follows these keys: they are read when a network is
 //! created, so that it takes no subnet and no name that a host has, and for `status`.
+//!
+//! Once the cluster has a network, each host reports up to 256 kernel routes and 256 network names every ten seconds.
+//! Only a route to less than a /9 counts as a conflict. `network check` reports conflicts too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -1,4 +1,7 @@
 //! Who deploys, and which commit.
+//!
+//! The commit ends with `-dirty` if the clone has changes, or if `up` deploys a `compose build` of another commit. `up`
+//! names the author of such a build.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -3,6 +3,9 @@
 //! An Engine remembers only its last 256 events, and nothing after its host's death. So the leader compares the reports
 //! of the hosts with this record, and adds what is new. The record has all that this comparison needs, so a new leader
 //! repeats nothing. An incident that recurs stays one entry with a count, and a busy service pushes out only its own.
+//!
+//! An incident recurs if it happens again within ten minutes, and its count may be two minutes behind. A project keeps
+//! 500 entries, and a service 100 of them. An exit is shown with the command that prints the log of that run.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,12 @@
 //!
 //! Only servers read this record. `up` fetches its values, and puts those that a service uses into the service's
 //! template. So a host gets a value only with a container that needs it, and a rollback brings the earlier one back.
+//!
+//! Secrets from `--from-env-file PATH` stand for the `env_file` with that path. They override its values, and the file
+//! may be missing. A path that no `env_file` names, and standard input, stand for `.env`. All secrets also fill
+//! `${NAME}` in the Compose file. Any other secret overrides the line with its name in every `env_file`, and `up`
+//! refuses that if two services have different values there. The shell overrides no value of an `env_file`, but can
+//! empty it. When a secret is removed, the value in `.env` applies again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,6 @@
 //! The tokens that an agent has for itself, and the file that keeps them across restarts.
+//!
+//! The file is `acl.json` in the data directory. It isn't written if `acl.enable_token_persistence` is false.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

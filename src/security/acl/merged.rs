@@ -3,6 +3,9 @@
 //! An own record takes precedence over a copy with the same name or secret. If both have the same id, they are one
 //! record, as after the import of snapshots of both datacenters. Then the copy counts, so that changes at the primary
 //! arrive, unless the own record may lead to a deployment.
+//!
+//! Records with the same name are both listed. Tokens refer to ids, so none of them gets other rights. The primary's
+//! anonymous token applies, unless the secondary's own one has policies, roles or identities.
 
 use std::collections::BTreeSet;
 

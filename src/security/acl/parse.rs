@@ -2,6 +2,8 @@
 //!
 //! Consul ignores a word that it doesn't know, so a mistyped `deny` protects nothing. Here such a policy can't
 //! be saved. One that was imported keeps Consul's meaning.
+//!
+//! A key that occurs twice in one JSON object is an error too.
 
 use std::fmt;
 

@@ -2,6 +2,9 @@
 //!
 //! They are exact rules of [`Resource::Deploy`]. `deploy = "write"` is the rule for its empty prefix, and amounts to
 //! root on all hosts, so no rule for a project can limit it.
+//!
+//! An agent's default token never gives the right to deploy. For the same reason, a request for tokens or snapshots in
+//! a secure cluster must carry its own token.
 
 use std::collections::BTreeMap;
 

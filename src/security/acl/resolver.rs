@@ -3,6 +3,8 @@
 //!
 //! [`Resolver::follow`] waits at a server for a change of the [`Mode`]. While that works, cached rights are
 //! exact. When it has not worked for `token_ttl`, the [`DownPolicy`] decides.
+//!
+//! An expired token stops working within a second, but the servers list it for at least another hour.
 
 use std::collections::HashMap;
 use std::io;

@@ -7,6 +7,9 @@
 //! All other tokens are **confined**, and so is each request over a link. With `acl = "write"`, a confined caller
 //! manages tokens as in Consul. But the tokens that it writes are confined too, it sees no secret of a trusted token,
 //! and it changes nothing that decides whether a trusted token deploys.
+//!
+//! A confined caller sees `<hidden>` in place of such a secret. A token whose `acl = "write"` comes from a copy is
+//! confined too. The secret of a local token is never sent over a link, so its requests with `?dc=` are anonymous.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,6 +6,9 @@
 //! expressions are refused.
 //!
 //! Source: Consul HTTP API, "Prepared Query Templates".
+//!
+//! Unlike in Consul, a template's regular expression may compile to at most 1 MiB, which is too little for long
+//! repetitions of Unicode classes, such as `\pL{1,63}`. Its groups need distinct names that don't begin with a digit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

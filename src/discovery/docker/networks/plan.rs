@@ -1,4 +1,7 @@
 //! Decides what has to change, in the Engine or in the cluster, so that both have the same networks.
+//!
+//! If a network is missing in the cluster while a container of this host uses it, this host creates it again. That
+//! happens when it was removed while the container started, or when a restored backup lacks it.
 
 use std::collections::BTreeMap;
 

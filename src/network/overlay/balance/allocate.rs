@@ -1,4 +1,9 @@
 //! Makes the services in the store equal to those of all projects, and gives them their addresses.
+//!
+//! Addresses count down from the end of the subnet's first sixteenth. In a subnet smaller than a /20, or with
+//! `--ip-range`, they count down from the end of the range. Services get at most a quarter of the range. `--ip` can't
+//! take a service's address, but if the project's file later assigns that address to a container, the service gets
+//! another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

@@ -2,6 +2,9 @@
 //!
 //! Docker gives its own networks the first subnet to which the host has no direct route. A bridge has
 //! such a route, and a network of the cluster has none, so it gets one that leads nowhere.
+//!
+//! The route has the type `unreachable`, and exists only for subnets in 172.16.0.0/12 and 192.168.0.0/16, from which
+//! Docker chooses.
 
 use std::collections::BTreeSet;
 use std::io;

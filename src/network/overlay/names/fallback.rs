@@ -3,6 +3,8 @@
 //! Without the agent, a container asks Docker's resolver. That knows only this host, and would lead the name of a
 //! database to its replica here. The addresses of services stay in the kernel, so the file is all that is missing.
 //! The next agent removes the lines when it has read the names itself. Docker writes the file anew at each start.
+//!
+//! The file gets at most 500 names, and those of services come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,4 +1,8 @@
 //! Finds the addresses of a name, and the name of an address.
+//!
+//! A reverse lookup returns `NAME.NETWORK`. In a question, the network's name is case-insensitive. A question for IPv6
+//! ends at the first network that has the name, as with Engine 28. An answer that doesn't fit into a datagram tells the
+//! client to ask again over TCP.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

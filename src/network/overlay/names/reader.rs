@@ -2,6 +2,9 @@
 //!
 //! A question reads the store, so that a name works as soon as its container has started. For an outage, this host
 //! also follows all names of its networks. It does that slowly, so a burst of starts costs the servers few answers.
+//!
+//! While no server can be reached, the host answers from its cache of all names in its networks, which is at most a
+//! second older than the outage. Questions for other names wait during the first 4 s of the outage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -12,6 +12,10 @@
 //!
 //! Gossip itself would be too slow: it probes members in random order, and suspects one after two
 //! seconds at best.
+//!
+//! Each host has three observers, and is silent after it has missed three probes in a row. A small cluster has up to 32
+//! hosts. The containers of a silent host are left out of every DNS answer that has addresses on other hosts, and its
+//! replicas get connections only if no other host has one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

@@ -2,6 +2,9 @@
 //!
 //! The Engine reports success whatever its driver answers. So a removal is noted in the journal first, and repeated
 //! until the store has carried it out or refused it. Until then, the Engine doesn't get the network again.
+//!
+//! The store refuses if containers use the network on another host, if a host that has addresses in it is down, or if
+//! `portolan network create` has made it. The Engine then gets the network back under a new id.
 
 use std::time::Duration;
 

@@ -4,6 +4,20 @@
 //! table of [`routes`]. The handler gets a [`call::Call`], reads or writes through it, and returns
 //! an output or an [`error`], from which [`response`] makes the answer. Start with [`dispatch`].
 //! Handlers use the store only through `client`. The JSON types of answers are in `wire`.
+//!
+//! # Small differences from Consul
+//!
+//! The manual lists the differences that clients usually notice. These are the others.
+//!
+//! `/v1/agent/self` has four more fields: `JoinError` (why the agent can't join), `JoinKeyRefused` (whether the gossip
+//! key is the reason), `RefusedAgents` (why it refuses others) and `UnappliedOptions` (what a reload has not applied).
+//! Go's client can't read them, so it doesn't get them. The version 1.8.7 appears in `Config.Version`, in the member
+//! tag `build` (`1.8.7:portolan`) and in the metadata of the service `consul`.
+//!
+//! A `SidecarService` is not registered, and the header `X-Portolan-Warning` says so. A catalog record that names a
+//! peer or a partition gets status 400. `catalog/register` honours `?dc=` unless the body has `Datacenter`. For another
+//! datacenter, `operator/usage` counts only what the token may read there. Legacy tokens get status 410. The responses
+//! to `Transfer-Encoding: gzip`, to malformed requests and to a `#` in a path differ.
 
 #[macro_use(failpoint)]
 extern crate support;

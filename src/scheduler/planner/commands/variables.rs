@@ -2,6 +2,8 @@
 //!
 //! Docker Compose only warns of a variable that is not set. On a cluster, that lets a colleague without `.env` empty the
 //! passwords of production. So each service notes the names that have had a value, and the sender says which it lacks.
+//!
+//! A line that is missing from an `env_file` counts in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 

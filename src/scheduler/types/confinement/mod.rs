@@ -7,6 +7,14 @@
 //!
 //! The rules apply to the Engine's request and not to the Compose file, which a server never sees. Each refusal still
 //! names the key of the file.
+//!
+//! The token may use an image that a host already has, unless that image was built for another project. It can't pull a
+//! tag that another project uses, because a command line of 0.5.0 would then give that project the new image, but it
+//! can name a digest. `network_mode` may be `none`, and `ipc` and `cgroup` only private. A logging `tag` may have only
+//! plain fields. A route's login service must belong to the same project.
+//!
+//! The volume `x_data` of the project `shop` has the same full name as the volume `data` of `shop_x`, so the project
+//! that comes second is refused.
 
 mod claims;
 mod forbidden;

@@ -2,6 +2,9 @@
 //!
 //! A rule is trusted if no confined caller has written it or its method, and if its tokens are local. All that such a
 //! rule may give is guarded like the rights of a trusted token, also while no token of a login exists.
+//!
+//! In the primary, a method with `--token-locality global` makes tokens for all datacenters. Such a token never
+//! deploys, and neither does a token from a login with `--datacenter`.
 
 use super::records::{AuthChange, BindType, BindingRule};
 use crate::records::{Grants, POLICIES, ROLES, Templated};

@@ -2,6 +2,12 @@
 //!
 //! Each token keeps its rights after each transaction, so clients notice nothing, and a new leader can go on. Tokens
 //! move first, because an own token may refer to a copied policy, while a copied token refers only to copies.
+//!
+//! A copied policy or role whose name is taken gets the start of its id as a suffix. A local token or a binding rule
+//! that has a `deploy` rule or `acl = "write"` from a copy stops being trusted.
+//!
+//! A former primary that returns as a secondary replaces its global tokens with those of the new primary. If the new
+//! primary never had a full copy, the former one keeps the tokens that the new one lacks.
 
 use base::model::KvOp;
 use client::Record as _;

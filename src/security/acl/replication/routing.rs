@@ -1,4 +1,9 @@
 //! Decides whether a secondary datacenter makes a change itself, or passes it on to its primary.
+//!
+//! A secondary stores a token with `--local`, a role with a policy that only the secondary has, and a policy that is
+//! made with sudo and has a `deploy` rule or only this datacenter as `--valid-datacenter`. Every other record is made
+//! at the primary, and works in the secondary when the command returns. Such a change needs a global token, and with
+//! sudo it uses the replication token. A secondary refuses `acl bootstrap`.
 
 use base::go_format::quoted;
 

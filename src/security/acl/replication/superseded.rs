@@ -1,5 +1,13 @@
 //! Plans the removal of a secondary's own global tokens that belong to its primary. Otherwise they would stay valid
 //! here after the primary has revoked them. Their secrets go on working as copies, if the primary has them.
+//!
+//! Global tokens that were imported from a snapshot of a secondary Consul datacenter are such tokens. A snapshot counts
+//! as a secondary's if it lacks the mark of `acl bootstrap`. With `enable_token_replication`, these tokens end after
+//! the first full copy, unless the primary has them. If the primary has none of them, they count as the secondary's
+//! own.
+//!
+//! A copy also replaces an own global token that has the same secret. The token for `acl.tokens.initial_management`
+//! lasts only until the first copy.
 
 use base::model::{KvOp, KvVerb};
 use client::{Record as _, Secret};

@@ -1,5 +1,9 @@
 //! `/v1/internal/network-attach/`: gives a running container of this host one more interface. Consul
 //! has no such endpoint.
+//!
+//! The endpoint needs no token, but the agent must run as root. It accepts only local callers that are root or may use
+//! Docker's socket. Root in a container with `--network host` counts as root. Requests of health checks and watches are
+//! refused, and so are requests whose headers show that they came through a proxy.
 
 use agent::ContainerError;
 use axum::http::StatusCode;
