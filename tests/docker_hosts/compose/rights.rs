@@ -188,7 +188,7 @@ fn an_open_port_is_named(host: &Host, outside: &Host) {
 }
 
 fn the_recipe_for_ci_opens_only_deployments(host: &Host, outside: &Host) {
-    let mut sections = include_str!("../../../docs/acl.md").split("\n## ");
+    let mut sections = include_str!("../../../docs/access-control.md").split("\n## ");
     let recipe = sections.find(|section| section.starts_with("Deploy with a token")).unwrap();
     let (server, mut printed) = (Project::new(host, "shop", SHOP), String::new());
     for (language, text) in blocks(recipe) {
