@@ -110,4 +110,6 @@ mod tokens;
 #[cfg(test)]
 mod web;
 #[cfg(test)]
+mod wording;
+#[cfg(test)]
 mod zookeeper;

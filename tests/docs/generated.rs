@@ -43,8 +43,10 @@ fn the_page_of_commands_is_current() {
 
 #[test]
 fn the_table_of_compose_keys_is_current() {
-    let mut table = String::from("\n| key | on the fleet |\n|---|---|\n");
-    for (key, meaning) in deploy::KEYS {
+    let mut table = String::from("\n| key | in a cluster |\n|---|---|\n");
+    for (key, meaning) in
+        deploy::KEYS.iter().filter(|(_, meaning)| *meaning != "passed to the Engine")
+    {
         table.extend(["| `", key, "` | ", meaning, " |\n"]);
     }
     assert_ends_with("compose-reference.md", &table);
