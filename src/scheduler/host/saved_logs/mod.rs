@@ -4,7 +4,9 @@
 //! answers queries and deletes what is no longer needed. Start reading at `keeper`.
 //!
 //! Logs are filed under the [`log_id`](fleet_types::Project::log_id) of their project, and not under its name. So a host
-//! that has missed a `down` can't show old logs to a later project with that name.
+//! that has missed a `down` can't show old logs to a later project with that name. It deletes them when it is back.
+//!
+//! A removal waits at most 5 seconds for the log to be saved, and continues if saving fails.
 //!
 //! The files are not synced, because a replacement may wait for the removal. A reader skips damaged lines.
 
