@@ -10,6 +10,9 @@
 //!
 //! The tunnel address is in 247.0.0.0/8, and is derived from the node id. `members --detailed` shows it in the tag `reach`. A host at
 //! home also has it as its address in `members` and in the catalog.
+//!
+//! To find its site, a new host tries the private address of one host of each site. Comparing subnets would not be enough, because two
+//! providers may give out the same subnet.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -5,6 +5,8 @@
 //!
 //! The rights of the anonymous token and of the agent's default token count as rights without a token. HTTPS with `verify_incoming`
 //! causes no warning. A firewall doesn't end the warning, because the agent can't see whom the firewall admits.
+//!
+//! In a cluster that is not secure, `status` shows the warning only on the host that it concerns.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
