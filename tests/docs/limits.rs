@@ -28,7 +28,7 @@ fn sizes() -> Vec<(&'static str, String)> {
             store::HTTP_CONNECTIONS_A_CLIENT.to_string(),
         ),
         ("HTTP connections to one listener", store::HTTP_CONNECTIONS_MAX.to_string()),
-        ("Blocking queries that wait at one server", store::WAITERS_MAX.to_string()),
+        ("Concurrent blocking queries on one server", store::WAITERS_MAX.to_string()),
         ("DNS connections over TCP", store::DNS_TCP_CONNECTIONS_MAX.to_string()),
         ("Containers in a Compose project", fleet::CONTAINERS_A_PROJECT_MAX.to_string()),
         ("Compose containers on one host", fleet::CONTAINERS_A_HOST_MAX.to_string()),
@@ -41,23 +41,26 @@ fn sizes() -> Vec<(&'static str, String)> {
 
 fn timeouts() -> Vec<(&'static str, String)> {
     vec![
-        ("Wait for a write, before its outcome is reported as unknown", time(store::WRITE_TIMEOUT)),
+        ("Time before an unconfirmed write returns `outcome unknown`", time(store::WRITE_TIMEOUT)),
         ("Default wait of a blocking query (`default_query_time`)", time(store::WAIT_DEFAULT)),
         ("Longest wait of a blocking query (`max_query_time`)", time(store::WAIT_MAX)),
         ("Shortest session TTL (`session_ttl_min`)", time(store::SESSION_TTL_MIN)),
         ("Longest session TTL", time(store::SESSION_TTL_MAX)),
         ("Shortest interval of a health check", time(store::CHECK_INTERVAL_MIN)),
         ("Idle time before the HTTP API closes a connection", time(store::HTTP_IDLE_MAX)),
-        ("Disk sync that `status` reports as slow", time(store::SLOW_SYNC)),
+        ("Disk sync time that `portolan status` reports as slow", time(store::SLOW_SYNC)),
         (
-            "Silence of a host before its replicas are rescheduled",
+            "Time before an unreachable host's replicas are rescheduled",
             time(fleet::LEASE_TTL * 2 + fleet::LOSS_DELAY),
         ),
         (
             "Wait before rescheduling if only a host's agent or Docker Engine has stopped",
             time(fleet::ABSENCE_DELAY),
         ),
-        ("Time before a cut-off host stops its singletons", time(fleet::SINGLETON_PATIENCE)),
+        (
+            "Time before a host that can't reach the cluster stops its singletons",
+            time(fleet::SINGLETON_PATIENCE),
+        ),
     ]
 }
 

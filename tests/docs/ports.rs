@@ -17,7 +17,7 @@ enum Port {
 
 /// The port, its protocols, who connects to whom, and why.
 const PORTS: &[(Port, &str, &str, &str)] = &[
-    (Port::Option("server"), "TCP", "all hosts to servers", "Raft, and requests to servers"),
+    (Port::Option("server"), "TCP", "from all hosts to servers", "Raft, and requests to servers"),
     (
         Port::Option("serf_lan"),
         "TCP, UDP",
@@ -34,11 +34,16 @@ const PORTS: &[(Port, &str, &str, &str)] = &[
     (
         Port::Option("serf_wan"),
         "TCP",
-        "other datacenters' servers to servers",
+        "between the servers of different datacenters",
         "[linked datacenters](datacenters.md)",
     ),
-    (Port::Fixed(HTTP_PORT), "TCP", "the internet to entry hosts", "[ingress](https.md), HTTP"),
-    (Port::Fixed(HTTPS_PORT), "TCP", "the internet to entry hosts", "ingress, HTTPS"),
+    (
+        Port::Fixed(HTTP_PORT),
+        "TCP",
+        "from the internet to entry hosts",
+        "[ingress](https.md), HTTP",
+    ),
+    (Port::Fixed(HTTPS_PORT), "TCP", "from the internet to entry hosts", "ingress, HTTPS"),
     (Port::Option("http"), "TCP", LOCAL, "HTTP API"),
     (Port::Option("dns"), "TCP, UDP", LOCAL, "DNS"),
     (Port::Option("https"), "TCP", LOCAL, "HTTP API over TLS, usually on 8501"),

@@ -248,7 +248,7 @@ const LOCAL: &[Request] = &[
         "/v1/agent/service/maintenance/web1?enable=false",
         "Turns maintenance mode on or off for a service. Maintenance mode adds a critical check.",
     )
-    .with(&[("enable", "`true` or `false`; required"), ("reason", "the check's text")]),
+    .with(&[("enable", "`true` or `false`; required"), ("reason", "a note shown in the maintenance check")]),
     put(
         "/v1/agent/service/deregister/<id>",
         "/v1/agent/service/deregister/web1",
@@ -260,7 +260,7 @@ const AGENT: &[Request] = &[
     get(
         "/v1/agent/self",
         "/v1/agent/self",
-        "Reads the agent's configuration, coordinate and statistics.",
+        "Reads the agent's configuration, network coordinate and statistics.",
     ),
     get("/v1/agent/version", "/v1/agent/version", "Reads the agent's version."),
     get("/v1/agent/host", "/v1/agent/host", "Reads the host's memory, CPU and disk statistics."),
@@ -269,7 +269,7 @@ const AGENT: &[Request] = &[
         "/v1/agent/members",
         "Lists the cluster members known to this agent.",
     )
-    .with(&[("wan", "lists the servers of all datacenters"), ("segment", "`_all` or empty")]),
+    .with(&[("wan", "lists the servers of all datacenters"), ("segment", "accepts only `_all` or an empty value")]),
     put(
         "/v1/agent/join/<address>",
         "/v1/agent/join/127.0.0.1",
@@ -291,7 +291,7 @@ const AGENT: &[Request] = &[
         "/v1/agent/maintenance?enable=false",
         "Turns maintenance mode on or off for the whole node.",
     )
-    .with(&[("enable", "`true` or `false`; required"), ("reason", "the check's text")]),
+    .with(&[("enable", "`true` or `false`; required"), ("reason", "a note shown in the maintenance check")]),
     put(
         "/v1/agent/reload",
         "/v1/agent/reload",
@@ -441,7 +441,7 @@ const QUERIES: &[Request] = &[
 ];
 
 const COORDINATES: &[Request] = &[
-    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the server coordinates of all datacenters. Only distances from this datacenter are measured."),
+    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the network coordinates (for estimating round-trip times) of all datacenters' servers. Only distances from this datacenter are measured."),
     read("/v1/coordinate/nodes", "/v1/coordinate/nodes", "Lists the coordinates of all nodes."),
     put("/v1/coordinate/update", "/v1/coordinate/update", "Writes the coordinates of a node.").body(
         r#"{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#,
@@ -485,14 +485,14 @@ const OPERATION: &[Request] = &[
         .body(r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","ServerStabilizationTime":"10s"}"#),
     get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads each server's health. Returns 429 if any server is unhealthy."),
     get("/v1/operator/usage", "/v1/operator/usage", "Counts the nodes, services and instances.")
-        .with(&[("global", "includes other datacenters, as far as the token allows")]),
+        .with(&[("global", "includes what the token may read in other datacenters")]),
     get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the servers' health in more detail."),
     request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip key on all members.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
     get("/v1/operator/keyring", "/v1/operator/keyring", "Lists the gossip keys, and how many members have each.")
         .with(&[("local-only", "asks only this agent"), ("relay-factor", "0 to 5; ignored")]),
-    put("/v1/operator/keyring", "/v1/operator/keyring", "Makes an installed gossip key the one used for encryption.")
+    put("/v1/operator/keyring", "/v1/operator/keyring", "Switches encryption to an installed gossip key.")
         .with(RELAY)
         .body(r#"{"Key":"WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4="}"#),
     request("DELETE", "/v1/operator/keyring", "/v1/operator/keyring", "Removes an unused gossip key.")
@@ -518,7 +518,7 @@ const NETWORKS: &[Request] = &[
     get(
         "/v1/internal/network-problems",
         "/v1/internal/network-problems",
-        "Lists the network problems that hosts have detected on their own, each with a `Problem` and a `Cure`.",
+        "Lists the network problems that hosts have detected on their own, each with a description (`Problem`) and a fix (`Cure`).",
     ),
     get(
         "/v1/internal/network-encryption",

@@ -1,6 +1,6 @@
 //! The rows of the option table.
 //!
-//! A help text is what users read: in `agent -help`, and on the reference page, which is generated
+//! A help text is what users read: in `agent --help`, and on the reference page, which is generated
 //! from this table. It is a plain sentence that says what the option does. The default, the type
 //! and the flags stand beside it and are not repeated.
 
@@ -72,7 +72,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the name of this node, unique in the cluster. Default: the host name."),
     used("node_id", Text, "")
         .flag(&["node-id"])
-        .help("Sets the id of this node, a UUID. By default the node generates one and keeps it."),
+        .help("Sets this node's ID, a UUID. By default, the agent generates and saves one."),
     used("node_meta", Map, "")
         .flag(&["node-meta"])
         .reload()
@@ -111,7 +111,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the address at which other agents reach this one. Default: bind_addr."),
     used("advertise_addr_wan", Text, "")
         .flag(&["advertise-wan"])
-        .help("Sets this node's address for other datacenters (tag wan). Default: advertise_addr."),
+        .help("Sets the address at which other datacenters reach this node. Default: advertise_addr."),
     used("advertise_addr_ipv4", Text, "")
         .help("Sets the address that the catalog shows with the tag lan_ipv4."),
     used("advertise_addr_ipv6", Text, "")
@@ -129,17 +129,17 @@ pub const OPTIONS: &[Setting] = &[
     used("unix_sockets.mode", Text, "").help("Sets the permissions of Unix sockets, such as 0660."),
     used("addresses.https", Text, "").help("Sets the addresses of HTTPS. Default: client_addr."),
     used("addresses.etcd", Text, "")
-        .help("Sets the addresses of etcd's API, also as unix://PATH. Default: client_addr if that is on loopback, or else 127.0.0.1."),
+        .help("Sets the addresses of etcd's API, also as unix://PATH. Default: client_addr if it is a loopback address, otherwise 127.0.0.1."),
     used("addresses.zookeeper", Text, "")
-        .help("Sets the addresses of ZooKeeper's API. Default: client_addr if that is on loopback, or else 127.0.0.1."),
+        .help("Sets the addresses of ZooKeeper's API. Default: client_addr if it is a loopback address, otherwise 127.0.0.1."),
     ignored("addresses.grpc", Text),
     ignored("addresses.grpc_tls", Text),
     used("ports.http", PORT, "8500")
         .flag(&["http-port"])
-        .help("Sets the port of the HTTP API. -1 switches it off."),
+        .help("Sets the port of the HTTP API. -1 disables it."),
     used("ports.dns", PORT, "8600")
         .flag(&["dns-port"])
-        .help("Sets the port of the DNS server, UDP and TCP. -1 switches it off."),
+        .help("Sets the port of the DNS server, UDP and TCP. -1 disables it."),
     used("ports.server", PORT, "8300")
         .flag(&["server-port"])
         .help("Sets the port for traffic between servers and from agents to servers."),
@@ -148,20 +148,20 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the port for gossip between agents, UDP and TCP."),
     used("ports.serf_wan", PORT, "8302")
         .flag(&["serf-wan-port"])
-        .help("Sets the TCP port of a server for links from other datacenters. -1 switches it off."),
+        .help("Sets the TCP port of a server for links from other datacenters. -1 disables it."),
     used("ports.https", PORT, "-1")
         .flag(&["https-port"])
-        .help("Sets the port of the HTTP API over TLS, usually 8501. -1 switches it off."),
+        .help("Sets the port of the HTTP API over TLS, usually 8501. -1 disables it."),
     used("ports.dns_tls", PORT, "-1")
-        .help("Sets the port of DNS over TLS, usually 853. -1 switches it off."),
+        .help("Sets the port of DNS over TLS, usually 853. -1 disables it."),
     used("ports.dns_https", PORT, "-1")
-        .help("Sets the port of DNS over HTTPS, at the path /dns-query. -1 switches it off."),
+        .help("Sets the port of DNS over HTTPS, at the path /dns-query. -1 disables it."),
     used("ports.etcd", PORT, "-1")
         .flag(&["etcd-port"])
-        .help("Sets the port of etcd's API on a server, usually 2379. -1 switches it off."),
+        .help("Sets the port of etcd's API on a server, usually 2379. -1 disables it."),
     used("ports.zookeeper", PORT, "-1")
         .flag(&["zookeeper-port"])
-        .help("Sets the port of ZooKeeper's API on a server, usually 2181. -1 switches it off."),
+        .help("Sets the port of ZooKeeper's API on a server, usually 2181. -1 disables it."),
     warned("ports.grpc", PORT).flag(&["grpc-port"]),
     warned("ports.grpc_tls", PORT).flag(&["grpc-tls-port"]),
     ignored("ports.proxy_min_port", PORT),
@@ -176,7 +176,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Lists agents to join, as host or host:port. They are tried until one answers."),
     used("start_join", List, "")
         .flag(&["join"])
-        .help("Lists agents to join, tried once at the start. This agent stops if none answers."),
+        .help("Lists agents to join, tried once at startup. This agent exits if none answers."),
     used("retry_interval", Duration, "1s")
         .flag(&["retry-interval"])
         .help("Sets the pause between two attempts to join. Consul's default is 30s."),
@@ -184,12 +184,12 @@ pub const OPTIONS: &[Setting] = &[
         .flag(&["retry-max"])
         .help("Stops this agent after this many failed attempts to join. 0 means no limit."),
     used("leave_on_terminate", Switch, "")
-        .help("Leaves the cluster on SIGTERM. Default: false on servers, true elsewhere."),
+        .help("Leaves the cluster on SIGTERM. Default: false on servers, true on other agents."),
     used("skip_leave_on_interrupt", Switch, "")
-        .help("Stops on SIGINT without leaving. Default: true on servers, false elsewhere."),
+        .help("Exits on SIGINT without leaving the cluster. Default: true on servers, false on other agents."),
     used("rejoin_after_leave", Switch, "false")
         .flag(&["rejoin"])
-        .help("Joins the known members again after a restart, even if this agent had left."),
+        .help("Rejoins the cluster after a restart, even if this agent had left it."),
     used("reconnect_timeout", Duration, "72h")
         .help("Sets how long a failed member is kept before its node is removed."),
     warned("advertise_reconnect_timeout", Duration),
@@ -207,19 +207,19 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the pause between two attempts of retry_join_wan. Consul's default is 30s."),
     used("retry_max_wan", ANY_COUNT, "0")
         .flag(&["retry-max-wan"])
-        .help("Stops this server if retry_join_wan has failed this often. 0 means no limit."),
+        .help("Stops this server after this many failed attempts of retry_join_wan. 0 means no limit."),
     used("reconnect_timeout_wan", Duration, "0s")
-        .help("Forgets a joined datacenter that is down this long. 0s means never; Consul has 72h."),
+        .help("Removes a joined datacenter that has been down this long. 0s means never. Consul's default is 72h."),
     used("serf_wan", Text, "")
         .flag(&["serf-wan-bind"])
-        .help("Sets the address at which a server listens for links. Default: bind_addr."),
+        .help("Sets the address on which a server listens for other datacenters. Default: bind_addr."),
     used("serf_wan_allowed_cidrs", List, "")
         .flag(&["serf-wan-allowed-cidrs"])
-        .help("Allows links only with servers in these networks. Default: all networks."),
+        .help("Allows datacenter links only with servers in these networks. Default: all networks."),
     used("primary_datacenter", Text, "")
         .help("Names the datacenter that has the global tokens and policies. Default: this one."),
     used("translate_wan_addrs", Switch, "false")
-        .help("Shows nodes and services of other datacenters with their address of the tag wan."),
+        .help("Returns the WAN addresses of nodes and services in other datacenters."),
     warned("primary_gateways", List).flag(&["primary-gateway"]),
     warned("primary_gateways_interval", Duration),
     // Logs.
@@ -236,7 +236,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Starts a new log file after this many bytes. 0 means no limit."),
     used("log_rotate_duration", Duration, "0s")
         .flag(&["log-rotate-duration"])
-        .help("Starts a new log file at this age. 0s: 24h if another log_rotate option is set."),
+        .help("Starts a new log file after this time. 0s means 24h if another log_rotate option is set."),
     used("log_rotate_max_files", ANY_COUNT, "0")
         .flag(&["log-rotate-max-files"])
         .help("Sets how many old log files are kept. 0 keeps all, -1 keeps none."),
@@ -248,26 +248,26 @@ pub const OPTIONS: &[Setting] = &[
     used("check", Definitions, "").reload().help("Defines a health check on this host."),
     used("checks", Definitions, "").reload().help("Defines several health checks on this host."),
     used("check_update_interval", Duration, "5m")
-        .help("Delays updates of the catalog by about this time if only a check's output changed, except for the first output of a failing check."),
+        .help("Delays a catalog update by about this time if only a check's output changed. A failing check's first output is not delayed."),
     used("enable_script_checks", Switch, "false")
         .flag(&["enable-script-checks"])
-        .help("Lets all checks run programs, also those registered over the HTTP API."),
+        .help("Allows health checks that run commands, including checks registered through the HTTP API."),
     used("enable_local_script_checks", Switch, "false")
         .flag(&["enable-local-script-checks"])
-        .help("Lets checks run programs if they are defined in configuration files."),
+        .help("Allows health checks that run commands, but only from configuration files."),
     used("docker.register", Switch, "false")
         .flag(&["docker"])
-        .help("Registers the containers of this host that publish a port, and follows its Docker Engine."),
+        .help("Watches the local Docker Engine, and registers containers that publish a port as services."),
     used("docker.naming", Text, "compose")
-        .help("Names containers after SERVICE_NAME, Compose service or image: compose. Exactly as Registrator does: registrator."),
+        .help("Sets how containers' services are named. compose uses SERVICE_NAME, the Compose service or the image. registrator follows Registrator's rules."),
     used("docker.dns", Switch, "true")
-        .help("Resolves the names of services inside the containers of this host, if docker.register is on."),
+        .help("Lets this host's containers resolve service names. Requires docker.register."),
     used("docker.networks", Switch, "true")
-        .help("Connects containers on all hosts to the networks of `portolan network`, if docker.register is on."),
+        .help("Enables overlay networks (`portolan network`) on this host. Requires docker.register."),
     used("docker.remove_images_after", Duration, "1h")
-        .help("Removes an image that `compose` has brought to this host when nothing has needed it for so long. 0s keeps all, and so does --dev. Less than 10m can break an `up` that is under way."),
+        .help("Removes images that `compose` brought to this host once they have been unused this long. 0s or --dev keeps all images. Less than 10m can break a running `up`."),
     used("docker.command_checks", Switch, "false")
-        .help("Lets a container ask for a check that runs a command in this container: SERVICE_CHECK_CMD."),
+        .help("Allows SERVICE_CHECK_CMD, a health check that runs a command inside the container."),
     used("discard_check_output", Switch, "false")
         .reload()
         .help("Discards the output of all checks."),
@@ -276,9 +276,9 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets how many bytes of a check's output are kept, at most 4096."),
     used("watches", Watches, "")
         .reload()
-        .help("Lists what to watch, and the handler to call after each change."),
+        .help("Lists watches. Each watch calls a handler when its data changes."),
     used("tagged_addresses", Map, "")
-        .help("Adds addresses with tags to this node. The agent itself sets the tags lan and wan."),
+        .help("Adds tagged addresses to this node. The agent sets the lan and wan tags itself."),
     // DNS.
     used("dns_config.node_ttl", Duration, "0s")
         .reload()
@@ -294,7 +294,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Limits how stale the data in an answer may be."),
     used("dns_config.only_passing", Switch, "false")
         .reload()
-        .help("Leaves out instances with status warning. Critical ones are always left out."),
+        .help("Omits instances whose health is warning. Critical instances are always omitted."),
     used("dns_config.enable_truncate", Switch, "true")
         .reload()
         .help("Marks truncated UDP answers (TC), so that clients ask again over TCP."),
@@ -306,13 +306,13 @@ pub const OPTIONS: &[Setting] = &[
         .help("Limits the address records in any answer. 0 means no limit."),
     used("dns_config.disable_compression", Switch, "false")
         .reload()
-        .help("Writes every name in an answer in full."),
+        .help("Disables name compression in DNS answers."),
     used("dns_config.enable_additional_node_meta_txt", Switch, "true")
         .reload()
         .help("Adds the metadata of a node to answers, as TXT records."),
     used("dns_config.recursor_timeout", Duration, "2s")
         .reload()
-        .help("Sets how long one recursor may take to answer."),
+        .help("Sets how long to wait for each upstream DNS server in recursors."),
     used("dns_config.recursor_strategy", Text, "sequential")
         .reload()
         .help("Sets the order in which recursors are asked: sequential or random."),
@@ -330,16 +330,16 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the TTL of negative answers in the SOA record, in seconds."),
     used("dns_config.use_cache", Switch, "false")
         .reload()
-        .help("Answers from this server's own state, even if allow_stale is off. While another datacenter can't be reached, answers with its last data."),
+        .help("Answers from this server's own state, even if allow_stale is off. For an unreachable datacenter, returns the last known answer."),
     used("dns_config.cache_max_age", Duration, "0s")
         .reload()
-        .help("Limits how stale answers may be with use_cache. 0s: only max_stale limits them."),
+        .help("Limits how stale answers may be with use_cache. With 0s, only max_stale applies."),
     warned("dns_config.prefer_namespace", Switch)
         .help("Accepted with a warning. Namespaces are a feature of Consul Enterprise."),
     used("recursors", List, "")
         .flag(&["recursor"])
         .reload()
-        .help("Lists the DNS servers that resolve names outside the domains of this cluster."),
+        .help("Lists the upstream DNS servers for names outside this cluster's domains."),
     // Performance and limits.
     used("performance.raft_multiplier", Number(1, 10), "1")
         .help("Multiplies the timeouts of Raft. Consul's default is 5."),
@@ -373,29 +373,29 @@ pub const OPTIONS: &[Setting] = &[
         .flag(&["max-query-time"])
         .help("Limits how long a blocking query may wait."),
     used("discovery_max_stale", Duration, "0s")
-        .help("Limits how stale catalog and health reads are by default. 0s: linearizable."),
+        .help("Lets catalog and health reads be this stale by default. With 0s, they are linearizable."),
     used("raft_snapshot_threshold", ANY_COUNT, "16384")
-        .help("Sets after how many log entries a snapshot is taken."),
+        .help("Sets the number of Raft log entries between snapshots."),
     used("raft_snapshot_interval", Duration, "30s")
         .help("Sets the shortest time between two snapshots."),
     used("raft_trailing_logs", ANY_COUNT, "10240")
-        .help("Sets how many log entries are kept although a snapshot already contains them."),
+        .help("Sets how many Raft log entries are kept after a snapshot."),
     ignored("raft_protocol", ANY_COUNT).flag(&["raft-protocol"]),
     ignored("protocol", ANY_COUNT).flag(&["protocol"]),
     ignored("raft_boltdb", Any),
     ignored("raft_logstore", Any),
     warned("raft_prevote_disabled", Switch),
     used("autopilot.cleanup_dead_servers", Switch, "true")
-        .help("Initial setting of a new cluster: remove failed servers."),
+        .help("Removes failed servers automatically. Applies only at cluster creation."),
     used("autopilot.last_contact_threshold", Duration, "200ms").help(
-        "Initial setting of a new cluster: how long a healthy server may be without the leader.",
+        "Marks a server unhealthy after this long without leader contact. Applies only at cluster creation.",
     ),
     used("autopilot.max_trailing_logs", COUNT, "250")
-        .help("Initial setting of a new cluster: how many log entries a healthy server may lag."),
+        .help("Marks a server unhealthy if it lags by more log entries than this. Applies only at cluster creation."),
     used("autopilot.min_quorum", COUNT, "0")
-        .help("Initial setting of a new cluster: how many voters must remain after a removal."),
+        .help("Sets how many voters must remain when failed servers are removed. Applies only at cluster creation."),
     used("autopilot.server_stabilization_time", Duration, "10s").help(
-        "Initial setting of a new cluster: how long a new server must be healthy before it votes.",
+        "Sets how long a new server must be healthy before it votes. Applies only at cluster creation.",
     ),
     warned("autopilot.redundancy_zone_tag", Text),
     warned("autopilot.disable_upgrade_migration", Switch),
@@ -404,7 +404,7 @@ pub const OPTIONS: &[Setting] = &[
     warned("read_replica", Switch).flag(&["read-replica"]),
     // Telemetry and the web interface.
     used("telemetry.prometheus_retention_time", Duration, "0s")
-        .help("Any time above 0s adds the Prometheus format to /v1/agent/metrics."),
+        .help("Enables the Prometheus format at /v1/agent/metrics if above 0s."),
     used("telemetry.disable_hostname", Switch, "false")
         .help("Leaves the host name out of the names of gauges."),
     used("telemetry.metrics_prefix", Text, "consul")
@@ -434,8 +434,8 @@ pub const OPTIONS: &[Setting] = &[
     warned("telemetry.circonus_submission_interval", Text),
     warned("telemetry.circonus_submission_url", Text),
     used("ui", Switch, "false").flag(&["ui"]).help("Serves the web UI at /ui on the HTTP ports."),
-    used("ui_config.enabled", Switch, "").help("Is the newer name of ui."),
-    warned("ui_config", Any).help("Stands for the keys of this section that have no row."),
+    used("ui_config.enabled", Switch, "").help("Same as ui."),
+    warned("ui_config", Any).help("Applies to all keys of this block that are not listed separately."),
     warned("ui_config.dir", Text),
     warned("ui_config.content_path", Text),
     warned("ui_config.metrics_provider", Text),
@@ -454,7 +454,7 @@ pub const OPTIONS: &[Setting] = &[
     ignored("disable_anonymous_signature", Switch),
     warned("disable_remote_exec", Switch),
     used("disable_coordinates", Switch, "false")
-        .help("Sends no network coordinates of this node to the catalog."),
+        .help("Stops publishing this node's network coordinates, which estimate round-trip times."),
     ignored("disable_host_node_id", Switch).flag(&["disable-host-node-id"]),
     used("disable_http_unprintable_char_filter", Switch, "false")
         .help("Accepts unprintable characters in the paths of HTTP requests."),
@@ -463,7 +463,7 @@ pub const OPTIONS: &[Setting] = &[
     // Encryption between agents.
     used("encrypt", Text, "")
         .flag(&["encrypt"])
-        .help("Sets the key for traffic between agents: 16, 24 or 32 bytes in base64."),
+        .help("Sets the encryption key for traffic between agents: 16, 24 or 32 bytes in Base64."),
     used("encrypt_verify_incoming", Switch, "true")
         .help("Refuses unencrypted traffic from other agents if encrypt is set."),
     used("encrypt_verify_outgoing", Switch, "true")
@@ -473,31 +473,31 @@ pub const OPTIONS: &[Setting] = &[
         .help("Keeps the encryption keys only in memory."),
     // Hosts that share no private network.
     used("site.id", Text, "")
-        .help("Names the private network of this host. Hosts with the same id connect to each other's bind_addr. With an id, the ports between agents listen on all addresses."),
+        .help("Names this host's private network. Hosts with the same ID connect to each other's bind_addr. If set, the ports for traffic between agents listen on all addresses."),
     used("site.outbound_only", Switch, "false")
-        .help("Says that hosts of other sites can't connect to this one. They then reach it through WireGuard."),
+        .help("Declares that hosts in other sites can't connect to this host directly. They use WireGuard instead."),
     // The identities of hosts.
     used("admin_socket", Text, "")
         .flag(&["admin-socket"])
-        .help("Sets the socket for administrators. Default: /run/portolan/admin.sock, see the page on security."),
+        .help("Sets the path of the admin socket. Default: /run/portolan/admin.sock."),
     used("secure.authority", Text, "")
-        .help("Names the authority that this host expects when it joins: the fingerprint in the join line."),
+        .help("Sets the fingerprint of the certificate authority (CA) that this host expects when it joins. The join line contains it."),
     used("secure.join_file", Text, "")
-        .help("Names the file with the join secret. The agent removes it after it has joined, if it may."),
+        .help("Names the file with the join secret. After joining, the agent deletes the file if it has permission."),
     used("secure.authority_file", Text, "")
-        .help("Starts a secure cluster with the authority that follows from the secret in this file. The server removes it then, if it may."),
+        .help("Creates a secure cluster whose CA is derived from the secret in this file. The server then deletes the file if it has permission."),
     used("secure.server_if_needed", Switch, "false")
-        .help("Makes this host a server when it joins, if its secure cluster has not had three."),
+        .help("Joins a secure cluster as a server if the cluster has never had three servers."),
     // TLS.
-    used("tls.defaults.ca_file", Text, "").reload().help("Names a file with the trusted authorities, in PEM."),
-    used("tls.defaults.ca_path", Text, "").reload().help("Names a folder with the trusted authorities. It counts only without ca_file."),
+    used("tls.defaults.ca_file", Text, "").reload().help("Names a PEM file with the trusted CA certificates."),
+    used("tls.defaults.ca_path", Text, "").reload().help("Names a directory of trusted CA certificates. Ignored if ca_file is set."),
     used("tls.defaults.cert_file", Text, "").reload().help("Names the file with this host's certificate and its chain, in PEM."),
-    used("tls.defaults.key_file", Text, "").reload().help("Names the file with the key of cert_file, in PEM."),
-    used("tls.defaults.tls_min_version", Text, "").reload().help("Sets the oldest version of TLS: TLSv1_2, which is the default, or TLSv1_3."),
+    used("tls.defaults.key_file", Text, "").reload().help("Names the PEM file with the private key for cert_file."),
+    used("tls.defaults.tls_min_version", Text, "").reload().help("Sets the minimum TLS version: TLSv1_2 (the default) or TLSv1_3."),
     used("tls.defaults.tls_cipher_suites", Text, "").reload().help("Lists the allowed cipher suites of TLS 1.2, separated by commas."),
-    used("tls.defaults.verify_incoming", Switch, "").help("Requires a certificate of a trusted authority from every caller."),
+    used("tls.defaults.verify_incoming", Switch, "").help("Requires a client certificate signed by a trusted CA."),
     used("tls.defaults.verify_outgoing", Switch, "").help("Connects to servers only with TLS, and verifies their certificates."),
-    used("tls.defaults.verify_server_hostname", Switch, "").help("Accepts only a certificate for server.DATACENTER.DOMAIN as that of a server."),
+    used("tls.defaults.verify_server_hostname", Switch, "").help("Requires a server's certificate to be valid for server.DATACENTER.DOMAIN."),
     used("tls.https.ca_file", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
     used("tls.https.ca_path", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
     used("tls.https.cert_file", Text, "").reload().help("Overrides tls.defaults for HTTPS."),
@@ -528,26 +528,26 @@ pub const OPTIONS: &[Setting] = &[
     used("verify_incoming_https", Switch, "").help("The older name of the key in tls.https."),
     used("verify_incoming_rpc", Switch, "").help("The older name of the key in tls.internal_rpc."),
     used("auto_encrypt.tls", Switch, "false")
-        .help("Gets this agent's certificate from the servers, which ca_file verifies."),
+        .help("Requests this agent's certificate from the servers. The agent verifies the servers with ca_file."),
     used("auto_encrypt.allow_tls", Switch, "false")
-        .help("Lets this server give certificates to agents that have none."),
+        .help("Lets this server issue certificates to agents that have none."),
     used("auto_encrypt.dns_san", List, "")
-        .help("Adds names to the certificate that the cluster gives to this host."),
+        .help("Adds DNS names to the certificate that the cluster issues to this host."),
     used("auto_encrypt.ip_san", List, "")
-        .help("Adds addresses to the certificate that the cluster gives to this host."),
+        .help("Adds IP addresses to the certificate that the cluster issues to this host."),
     used("enable_agent_tls_for_checks", Switch, "false")
-        .help("Lets health checks use the certificate and the authorities of tls.internal_rpc."),
+        .help("Lets health checks use the certificate and the CAs of tls.internal_rpc."),
     used("server_name", Text, "")
-        .help("Sets the name that checks expect with enable_agent_tls_for_checks, unless they have their own."),
+        .help("Sets the default TLS server name for health checks. Requires enable_agent_tls_for_checks."),
     ignored("tls_prefer_server_cipher_suites", Switch),
-    refused("tls", Any).help("Stands for the keys of this section that have no row."),
-    refused("auto_encrypt", Any).help("Stands for the keys of this section that have no row."),
+    refused("tls", Any).help("Applies to all keys of this block that are not listed separately."),
+    refused("auto_encrypt", Any).help("Applies to all keys of this block that are not listed separately."),
     refused("auto_config", Any),
     // etcd's API.
     used("etcd.advertise_urls", List, "")
-        .help("Lists the URLs of this server in etcd's list of members. Default: one of addresses.etcd."),
+        .help("Sets this server's URLs in etcd's member list. Default: an address from addresses.etcd."),
     used("etcd.allow_anonymous", Switch, "false")
-        .help("Admits etcd's clients without a user or a certificate, although the cluster requires tokens."),
+        .help("Accepts etcd clients without a user or certificate, even if access control is on."),
     used("etcd.enable_v2", Switch, "true")
         .help("Serves etcd's v2 API."),
     used("etcd.enable_gateway", Switch, "true")
@@ -557,50 +557,50 @@ pub const OPTIONS: &[Setting] = &[
     used("etcd.history_time", Duration, "0s")
         .help("Compacts the revisions that are older than this. 0s leaves compaction to the clients."),
     used("etcd.history_revisions", COUNT, "0")
-        .help("Compacts all but so many revisions. 0 leaves compaction to the clients."),
+        .help("Keeps this many revisions, and compacts older ones. 0 leaves compaction to the clients."),
     used("etcd.max_request_bytes", Number(1, 64 << 20), "1572864")
         .help("Limits the size of a write."),
     used("etcd.max_txn_ops", Number(1, 1 << 20), "128")
-        .help("Limits the comparisons of a transaction, and the operations of each branch."),
+        .help("Limits the number of comparisons in a transaction, and of operations in each branch."),
     used("etcd.watch_progress_interval", Duration, "10m")
-        .help("Sets how often a quiet watch that asks for progress gets the revision."),
+        .help("Sets how often an idle watch gets a progress notification, if it requested them."),
     used("etcd.token_ttl", Duration, "5m")
-        .help("Sets how long an unused token of one of etcd's users stays valid."),
+        .help("Sets how long an etcd user's auth token stays valid without being used."),
     used("etcd.extensive_metrics", Switch, "false")
-        .help("Adds the durations of each method to etcd's metrics."),
+        .help("Adds request durations per method to etcd's metrics."),
     used("etcd.cors", List, "")
         .help("Lists the origins whose web pages may use etcd's API. * allows all."),
     used("etcd.host_whitelist", List, "")
-        .help("Lists the names by which clients may call etcd's HTTP API without TLS. Default: those of loopback, or all if addresses.etcd is set."),
+        .help("Lists the Host headers that etcd's HTTP API accepts without TLS. Default: loopback names, or any name if addresses.etcd is set."),
     used("etcd.tls.cert_file", Text, "")
-        .help("Switches ports.etcd to TLS with this certificate. The section tls does not apply there."),
+        .help("Enables TLS on ports.etcd with this certificate. The top-level tls block doesn't apply to that port."),
     used("etcd.tls.key_file", Text, "")
-        .help("Names the key of etcd.tls.cert_file."),
+        .help("Names the private key file for etcd.tls.cert_file."),
     used("etcd.tls.ca_file", Text, "")
-        .help("Requires a certificate of these authorities from each client. Its common name is the client's user."),
+        .help("Requires client certificates signed by a CA in this file. The certificate's common name is the etcd user."),
     used("etcd.tls.crl_file", Text, "")
-        .help("Names a list of revoked certificates of clients."),
+        .help("Names a certificate revocation list (CRL) for client certificates."),
     used("etcd.tls.allowed_common_names", List, "")
-        .help("Admits only certificates with one of these common names, or with an allowed host name."),
+        .help("Accepts only client certificates that have one of these common names or match allowed_hostnames."),
     used("etcd.tls.allowed_hostnames", List, "")
-        .help("Admits only certificates for one of these names or addresses, or with an allowed common name."),
+        .help("Accepts only client certificates that have one of these names or addresses, or match allowed_common_names."),
     used("etcd.tls.tls_min_version", Text, "")
-        .help("Sets the oldest version of TLS at ports.etcd: TLSv1_2 or TLSv1_3."),
+        .help("Sets the minimum TLS version on ports.etcd: TLSv1_2 or TLSv1_3."),
     used("etcd.tls.tls_cipher_suites", Text, "")
         .help("Lists the cipher suites of TLS 1.2 at ports.etcd, separated by commas."),
     // ZooKeeper's API.
     used("zookeeper.allow_anonymous", Switch, "false")
-        .help("Admits ZooKeeper's clients without a user or a certificate, although the cluster requires tokens."),
+        .help("Accepts ZooKeeper clients without a user or certificate, even if access control is on."),
     used("zookeeper.sasl_users", Map, "")
         .help("Maps the names of users to their passwords, for SASL with DIGEST-MD5."),
     used("zookeeper.require_sasl", Switch, "false")
         .help("Refuses the clients that have not logged in with SASL."),
     used("zookeeper.sasl_super_users", List, "")
-        .help("Lists the users of SASL that pass all ACLs."),
+        .help("Lists the SASL users that bypass all ACLs."),
     used("zookeeper.super_digest", Text, "")
-        .help("Names a login of the scheme digest that passes all ACLs, as NAME:HASH like in an ACL."),
+        .help("Sets a digest login, as NAME:HASH, that bypasses all ACLs."),
     used("zookeeper.x509_super_user", Text, "")
-        .help("Names the subject of a certificate that passes all ACLs."),
+        .help("Sets the certificate subject that bypasses all ACLs."),
     used("zookeeper.min_session_timeout", Duration, "4s")
         .help("Sets the shortest timeout that a session gets."),
     used("zookeeper.max_session_timeout", Duration, "40s")
@@ -620,47 +620,47 @@ pub const OPTIONS: &[Setting] = &[
     used("zookeeper.max_watches", Number(1, i64::MAX), "1000000")
         .help("Limits the watches of one connection."),
     used("zookeeper.words", List, "")
-        .help("Lists the four-letter words that are answered besides srvr. * allows all. Default: all on the default address, or else ruok, mntr, isro, conf and envi."),
+        .help("Lists the allowed four-letter commands besides srvr. * allows all. Default: all if the API listens on its default address, otherwise ruok, mntr, isro, conf and envi."),
     used("zookeeper.tls.cert_file", Text, "")
-        .help("Switches ports.zookeeper to TLS with this certificate. The section tls does not apply there."),
+        .help("Enables TLS on ports.zookeeper with this certificate. The top-level tls block doesn't apply to that port."),
     used("zookeeper.tls.key_file", Text, "")
-        .help("Names the key of zookeeper.tls.cert_file."),
+        .help("Names the private key file for zookeeper.tls.cert_file."),
     used("zookeeper.tls.ca_file", Text, "")
-        .help("Requires a certificate of these authorities from each client. Its subject is the client's id in the scheme x509."),
+        .help("Requires client certificates signed by a CA in this file. The certificate's subject is the client's x509 ID."),
     used("zookeeper.tls.crl_file", Text, "")
-        .help("Names a list of revoked certificates of clients."),
+        .help("Names a certificate revocation list (CRL) for client certificates."),
     used("zookeeper.tls.allowed_common_names", List, "")
-        .help("Admits only certificates with one of these common names, or with an allowed host name."),
+        .help("Accepts only client certificates that have one of these common names or match allowed_hostnames."),
     used("zookeeper.tls.allowed_hostnames", List, "")
-        .help("Admits only certificates for one of these names or addresses, or with an allowed common name."),
+        .help("Accepts only client certificates that have one of these names or addresses, or match allowed_common_names."),
     used("zookeeper.tls.tls_min_version", Text, "")
-        .help("Sets the oldest version of TLS at ports.zookeeper: TLSv1_2 or TLSv1_3."),
+        .help("Sets the minimum TLS version on ports.zookeeper: TLSv1_2 or TLSv1_3."),
     used("zookeeper.tls.tls_cipher_suites", Text, "")
         .help("Lists the cipher suites of TLS 1.2 at ports.zookeeper, separated by commas."),
     // Access control.
-    used("acl.enabled", Switch, "").help("Makes tokens count. \"portolan secure --acl\" does that without this option."),
-    used("acl.default_policy", Text, "").help("Decides about a request that no rule covers: allow or deny. Default: allow."),
-    used("acl.down_policy", Text, "").help("Decides about tokens while no server answers: extend-cache, async-cache, allow or deny. Default: extend-cache."),
-    used("acl.token_ttl", Duration, "").help("Sets how long no server may answer before acl.down_policy applies. Default: 30s."),
+    used("acl.enabled", Switch, "").help("Enables access control. `portolan secure --acl` enables it without this option."),
+    used("acl.default_policy", Text, "").help("Sets the decision for requests that match no rule: allow or deny. Default: allow."),
+    used("acl.down_policy", Text, "").help("Sets how tokens are treated while no server is reachable: extend-cache, async-cache, allow or deny. Default: extend-cache."),
+    used("acl.token_ttl", Duration, "").help("Sets how long the servers must be unreachable before acl.down_policy applies. Default: 30s."),
     used("acl.enable_token_persistence", Switch, "true").help("Keeps the tokens that were set through the HTTP API across restarts."),
-    used("acl.enable_key_list_policy", Switch, "false").help("Makes a server demand the level list for listing keys."),
-    used("acl.tokens.initial_management", Text, "").help("Makes a server create a token with all of Consul's rights and this secret."),
-    used("acl.tokens.default", Text, "").reload().help("Sets the token of requests that have none."),
-    used("acl.tokens.dns", Text, "").reload().help("Sets the token with which DNS reads."),
-    used("acl.tokens.agent_recovery", Text, "").reload().help("Sets a secret for this agent's own routes that works without servers."),
-    used("acl.tokens.agent", Text, "").reload().help("Sets the token with which this host joins under auto_encrypt. It needs none to register its node."),
+    used("acl.enable_key_list_policy", Switch, "false").help("Requires the list permission for listing keys. Set it on the servers."),
+    used("acl.tokens.initial_management", Text, "").help("Makes a server create a management token, which has all of Consul's permissions, with this secret."),
+    used("acl.tokens.default", Text, "").reload().help("Sets the token for requests that don't send one."),
+    used("acl.tokens.dns", Text, "").reload().help("Sets the token used to answer DNS queries."),
+    used("acl.tokens.agent_recovery", Text, "").reload().help("Sets a token for this agent's own endpoints that works even when no server is reachable."),
+    used("acl.tokens.agent", Text, "").reload().help("Sets the token that this host uses to join with auto_encrypt. Registering the node needs no token."),
     used("acl.tokens.master", Text, "").help("Is the older name of acl.tokens.initial_management."),
     used("acl.tokens.agent_master", Text, "").reload().help("Is the older name of acl.tokens.agent_recovery."),
     ignored("acl.tokens.config_file_service_registration", Text),
-    used("acl.tokens.replication", Text, "").reload().help("Sets the token with which a server copies from the primary datacenter."),
-    warned("acl.tokens", Any).help("Stands for the keys of this section that have no row."),
+    used("acl.tokens.replication", Text, "").reload().help("Sets the token that a server uses to replicate from the primary datacenter."),
+    warned("acl.tokens", Any).help("Applies to all keys of this block that are not listed separately."),
     warned("acl.tokens.managed_service_provider", Any),
-    used("acl.enable_token_replication", Switch, "").help("Copies all global tokens from the primary datacenter. Otherwise each is copied when it is first used."),
+    used("acl.enable_token_replication", Switch, "").help("Replicates all global tokens from the primary datacenter. Otherwise each token is replicated on first use."),
     ignored("acl.policy_ttl", Duration),
     ignored("acl.role_ttl", Duration),
     ignored("acl.disabled_ttl", Duration),
     warned("acl.msp_disable_bootstrap", Switch),
-    used("acl_datacenter", Text, "").help("Is the old name of primary_datacenter. Makes tokens count unless acl.enabled is set."),
+    used("acl_datacenter", Text, "").help("Is the old name of primary_datacenter. Also enables access control, unless acl.enabled is set."),
     ignored("acl_enforce_version_8", Switch),
     used("acl_default_policy", Text, "").help("Is the older name of acl.default_policy."),
     used("acl_down_policy", Text, "").help("Is the older name of acl.down_policy."),
@@ -668,19 +668,19 @@ pub const OPTIONS: &[Setting] = &[
     used("acl_agent_master_token", Text, "").reload().help("Is the oldest name of acl.tokens.agent_recovery."),
     used("acl_agent_token", Text, "").reload().help("Is the older name of acl.tokens.agent."),
     used("acl_master_token", Text, "").help("Is the oldest name of acl.tokens.initial_management."),
-    used("acl_replication_token", Text, "").reload().help("Is the older name of acl.tokens.replication, and makes true the default of acl.enable_token_replication."),
+    used("acl_replication_token", Text, "").reload().help("Is the older name of acl.tokens.replication. Also makes acl.enable_token_replication default to true."),
     used("acl_token", Text, "").reload().help("Is the older name of acl.tokens.default."),
     used("acl_ttl", Duration, "").help("Is the older name of acl.token_ttl."),
     used("enable_acl_replication", Switch, "").help("Is the older name of acl.enable_token_replication."),
     used("http_config.block_endpoints", List, "")
-        .help("Lists prefixes of HTTP paths that are answered with 403."),
+        .help("Blocks HTTP paths with these prefixes. Such requests return 403."),
     used("http_config.allow_write_http_from", List, "")
         .flag(&["allow-write-http-from"])
         .help("Lists the networks that may write over HTTP. An empty list allows all."),
     used("http_config.allowed_hosts", List, "")
-        .help("Lists further names by which a browser may call the HTTP API at a loopback address, such as that of a proxy."),
+        .help("Lists extra host names, such as a reverse proxy's, that the HTTP API accepts from browsers on a loopback address."),
     used("http_config.response_headers", Map, "")
-        .help("Adds headers to every answer of the HTTP API."),
+        .help("Adds headers to every HTTP API response."),
     used("http_config.use_cache", Switch, "true")
         .help("Allows cached answers to requests with ?cached."),
     warned("http_config.max_header_bytes", ANY_COUNT),

@@ -85,7 +85,7 @@ mod tests {
             assert!(page.contains(&format!("| `{}` |", setting.key)), "{}", setting.key);
         }
         let row = "| `ports.http` | int, up to 65535 | `8500` | `--http-port` |  | \
-                   Sets the port of the HTTP API. -1 switches it off. |";
+                   Sets the port of the HTTP API. -1 disables it. |";
         assert!(page.contains(row));
         assert!(page.contains(r"| `--config-format <hcl\|json>` |"));
     }

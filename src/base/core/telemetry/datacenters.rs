@@ -13,35 +13,35 @@ const UP: MetricDescription = text(
     "consul.datacenter.up",
     &["remote"],
     "",
-    "1 while requests reach the other datacenter",
+    "1 while the other datacenter is reachable",
 );
 const ROUND_TRIP: MetricDescription = text(
     "portolan_datacenter_round_trip_seconds",
     "consul.datacenter.round_trip_seconds",
     &["remote"],
     "seconds",
-    "round trip to the other datacenter, while it is reached",
+    "round-trip time to the other datacenter, while it is reachable",
 );
 const REQUESTS: MetricDescription = text(
     "portolan_datacenter_requests_total",
     "consul.datacenter.requests",
     &["remote"],
     "requests",
-    "requests that this server had for the other datacenter",
+    "requests from this server to the other datacenter",
 );
 const FAILURES: MetricDescription = text(
     "portolan_datacenter_failures_total",
     "consul.datacenter.failures",
     &["remote"],
     "requests",
-    "requests of this server that the other datacenter did not answer",
+    "requests from this server that the other datacenter did not answer",
 );
 const WAITING: MetricDescription = text(
     "portolan_datacenter_waiting",
     "consul.datacenter.waiting",
     &["remote"],
     "requests",
-    "blocking reads of this server that wait at the other datacenter",
+    "blocking queries from this server that are waiting in the other datacenter",
 );
 
 /// The label is not called `datacenter`, which Prometheus is often set up to add for the scraped server.

@@ -41,28 +41,28 @@ pub(super) const HTTP_SECONDS: MetricDescription = text(
     "consul.http.request_seconds",
     &["method", "route"],
     "seconds",
-    "time from the header of a request to its response, including the wait of blocking reads",
+    "HTTP request duration, including the time that blocking queries wait",
 );
 pub(super) const DNS_QUERIES: MetricDescription = text(
     "portolan_dns_queries_total",
     "consul.dns.queries",
     &["type", "code"],
     "questions",
-    "questions that the DNS server answered",
+    "DNS queries answered",
 );
 pub(super) const DNS_SECONDS: MetricDescription = text(
     "portolan_dns_request_seconds",
     "consul.dns.request_seconds",
     &[],
     "seconds",
-    "time from a question to its response at the DNS server",
+    "time to answer a DNS query",
 );
 pub(super) const DNS_CACHE: MetricDescription = text(
     "portolan_dns_cache_total",
     "consul.dns.cache",
     &["outcome"],
     "questions",
-    "questions about services, by whether the answer was cached: hit, miss",
+    "DNS queries for services, by cache result: hit, miss",
 );
 pub(super) const READS: MetricDescription = text(
     "portolan_reads_total",
@@ -83,14 +83,14 @@ pub(super) const WRITE_SECONDS: MetricDescription = text(
     "consul.write_seconds",
     &["command"],
     "seconds",
-    "time from a write at the HTTP API until its outcome is known, by kind of command",
+    "duration of a write through the HTTP API, by kind of command",
 );
 pub(super) const COMMIT_SECONDS: MetricDescription = text(
     "portolan_commit_seconds",
     "consul.raft.commit_seconds",
     &[],
     "seconds",
-    "time from the proposal of a command by this server as the leader until it is applied here",
+    "time that this server, as leader, takes to commit and apply a write",
 );
 pub(super) const APPLY_SECONDS: MetricDescription = text(
     "portolan_apply_seconds",
@@ -104,21 +104,21 @@ pub(super) const WAKES: MetricDescription = text(
     "consul.wakes",
     &["topic"],
     "wakes",
-    "blocking reads notified of a change, by the kind of topic that they wait for",
+    "blocking queries woken by a change, by the kind of data they watch",
 );
 pub(super) const EVALUATIONS: MetricDescription = text(
     "portolan_evaluations_total",
     "consul.evaluations",
     &["way"],
     "evaluations",
-    "evaluations for blocking reads: made, or shared with reads that wait for the same data",
+    "results of blocking queries, by whether they were computed or reused from a query for the same data",
 );
 pub(super) const ENCODINGS: MetricDescription = text(
     "portolan_encodings_total",
     "consul.encodings",
     &["way"],
     "encodings",
-    "encodings of the results of blocking reads: made, or shared with identical reads",
+    "responses to blocking queries, by whether they were encoded or reused from an identical query",
 );
 pub(super) const HTTP_REFUSED: MetricDescription = text(
     "portolan_http_refused_total",
@@ -180,7 +180,7 @@ pub enum Gauge {
     ContainersFailing,
     /// The number of containers that keep exiting and starting. Only the scheduler's leader has a value.
     ContainersRestarting,
-    /// The time that the disk takes for a sync of the log, or for which one hangs.
+    /// The time to sync the Raft log to disk, or how long the current sync has been stuck.
     RaftSync,
     /// The longest round trip to a server with a vote.
     RaftRoundTrip,
@@ -204,10 +204,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "1 while this server is the leader",
         ),
     ),
-    (
-        Gauge::RaftTerm,
-        text("portolan_raft_term", "consul.raft.term", &[], "", "current term of Raft"),
-    ),
+    (Gauge::RaftTerm, text("portolan_raft_term", "consul.raft.term", &[], "", "current Raft term")),
     (
         Gauge::RaftLastLog,
         text(
@@ -215,7 +212,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.raft.last_index",
             &[],
             "entries",
-            "index of the last entry of the log on disk",
+            "index of the last Raft log entry on disk",
         ),
     ),
     (
@@ -289,7 +286,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.waiters",
             &[],
             "reads",
-            "blocking reads that wait for a change",
+            "blocking queries that are waiting for a change",
         ),
     ),
     (
@@ -363,7 +360,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.autopilot.failure_tolerance",
             &[],
             "servers",
-            "servers that may fail without the loss of the quorum; only the leader has a value",
+            "servers that can fail without losing the quorum; only the leader has a value",
         ),
     ),
     (
@@ -373,7 +370,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.memberlist.health.score",
             &[],
             "",
-            "health score of this member in the failure detector; 0 is healthy",
+            "this agent's gossip health score; 0 is healthy",
         ),
     ),
     (
@@ -383,7 +380,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.scheduler.running",
             &[],
             "containers",
-            "containers of projects that run; NaN except on the leader of the scheduler",
+            "running containers of Compose projects; NaN unless this server runs the scheduler",
         ),
     ),
     (
@@ -393,7 +390,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.scheduler.unplaced",
             &[],
             "containers",
-            "containers that have no host, or whose host is down; NaN except on the leader of the scheduler",
+            "containers that have no host, or whose host is down; NaN unless this server runs the scheduler",
         ),
     ),
     (
@@ -403,7 +400,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.scheduler.failing",
             &[],
             "containers",
-            "containers that cannot start, are unhealthy, or have exited with an error; NaN except on the leader of the scheduler",
+            "containers that cannot start, are unhealthy, or have exited with an error; NaN unless this server runs the scheduler",
         ),
     ),
     (
@@ -413,7 +410,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.scheduler.restarting",
             &[],
             "containers",
-            "containers that keep exiting and starting; NaN except on the leader of the scheduler",
+            "containers in a restart loop; NaN unless this server runs the scheduler",
         ),
     ),
     (
@@ -423,7 +420,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.raft.sync_time_seconds",
             &[],
             "seconds",
-            "time that the disk takes for a sync of the log, or for which one hangs",
+            "time to sync the Raft log to disk, or how long the current sync has been stuck",
         ),
     ),
     (
@@ -433,7 +430,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.raft.round_trip_seconds",
             &[],
             "seconds",
-            "longest round trip to a server with a vote",
+            "longest round-trip time to a voter",
         ),
     ),
     (
@@ -443,7 +440,7 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.raft.recent_elections",
             &[],
             "",
-            "elections in the last minute that replaced a silent leader",
+            "elections in the last minute that replaced an unresponsive leader",
         ),
     ),
     (
@@ -453,12 +450,18 @@ pub(super) const GAUGES: [(Gauge, MetricDescription); 29] = [
             "consul.raft.voters_caught_up",
             &[],
             "",
-            "servers with a vote that answer and keep up with the log; only the leader has a value",
+            "voters that respond and keep up with the Raft log; only the leader has a value",
         ),
     ),
     (
         Gauge::RaftLearners,
-        text("portolan_raft_learners", "consul.raft.learners", &[], "", "servers without a vote"),
+        text(
+            "portolan_raft_learners",
+            "consul.raft.learners",
+            &[],
+            "",
+            "servers that are not voters",
+        ),
     ),
 ];
 

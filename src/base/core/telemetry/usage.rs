@@ -42,7 +42,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.service.containers",
             &["project", "service"],
             "containers",
-            "containers of a service whose use is known",
+            "a service's containers that report resource usage",
         ),
     ),
     (
@@ -82,7 +82,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.service.disk_bytes_per_second",
             &["project", "service", "direction"],
             "bytes a second",
-            "traffic of a service with block devices: read, write",
+            "disk I/O of a service: read, write",
         ),
     ),
     (
@@ -92,7 +92,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.service.connections",
             &["project", "service"],
             "connections",
-            "open connections to a service that scales by them",
+            "open connections to a service that autoscales on connections",
         ),
     ),
     (
@@ -132,7 +132,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.host.disk_bytes",
             &["host", "path", "state"],
             "bytes",
-            "space on the file systems with the data of the Engine and the agent: used, free",
+            "space on the file systems that hold Docker's and the agent's data: used, free",
         ),
     ),
     (
@@ -142,7 +142,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.data.damage",
             &["host", "file", "state"],
             "findings",
-            "damage in this server's data: healing, healed (in the last 24 hours), waiting, disagreement",
+            "corruption found in this server's data, by state: healing, healed (in the last 24 hours), waiting, disagreement",
         ),
     ),
 ];
