@@ -14,7 +14,7 @@ pub fn flag_help(program: &str) -> String {
          Usage: {program} agent [options]\n\n\
          To try it:     {program} agent --dev\n\
          In a cluster:  {program} agent --config-dir=/etc/portolan --retry-join=ADDRESS\n\n\
-         Flags count more than files. \"{program} validate\" checks files, and \"{program} config \
+         Flags override files. \"{program} validate\" checks files, and \"{program} config \
          reference\"\nprints types, defaults and all keys of Consul that are accepted.\n\nFlags:\n"
     );
     for (name, argument, help) in SOURCE_FLAGS {
