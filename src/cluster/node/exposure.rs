@@ -2,6 +2,11 @@
 //!
 //! The warning goes to the log and to `/v1/agent/self`. In a secure cluster it also goes to the catalog, so that
 //! `status` shows it on every host. Other clusters keep exactly the metadata that Consul would have.
+//!
+//! The rights of the anonymous token and of the agent's default token count as rights without a token. HTTPS with `verify_incoming`
+//! causes no warning. A firewall doesn't end the warning, because the agent can't see whom the firewall admits.
+//!
+//! In a cluster that is not secure, `status` shows the warning only on the host that it concerns.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -108,7 +113,7 @@ impl Exposure {
         let cure = if mode.denies {
             "Take these rights from the anonymous token and from the agent's default token"
         } else {
-            "Require tokens with \"portolan secure -acl\", or listen only on 127.0.0.1"
+            "Require tokens with \"portolan secure --acl\", or listen only on 127.0.0.1"
         };
         let named: Vec<_> = open.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         Some(format!(

@@ -2,6 +2,9 @@
 //!
 //! The filter admits the hosts that have a record in the store. This host has its routes from the same
 //! records, so a new host is admitted at the moment at which it can get answers.
+//!
+//! The filter exists from the cluster's first network on. If another program removes the table, the agent restores it
+//! within a second.
 
 use std::time::Duration;
 
@@ -23,7 +26,7 @@ pub(super) fn problem(host: &str, why: &str) -> Problem {
     Problem {
         problem: format!("{host} can't filter UDP port 4789: {why}."),
         cure: format!(
-            "Until this is mended, strangers can send packets into the networks. The kernel of \
+            "Until this is fixed, strangers can send packets into the networks. The kernel of \
              {host} needs the modules nf_tables and nft_fib_inet; the agent's log has details."
         ),
     }

@@ -1,4 +1,8 @@
 //! Sets the target, and gives a restored cluster a history of its own there.
+//!
+//! A directory is refused unless all hosts that are up see the same one. `backup now` and `status` report a target that is on the
+//! disk of a service's data. Setting the same address again also begins missing repositories anew. To restore from an earlier
+//! target, the user sets its address again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -151,7 +155,7 @@ impl Backups {
             known.cloned().unwrap_or_else(|| engines::files::hash(self.server.secret().as_bytes()));
         Box::pin(self.try_target(state, &target)).await.map_err(|mut error| {
             if error.fault == Fault::WrongPassword {
-                error = failure("it has backups with another password. Choose another path, or see \"portolan cluster create -restore\"");
+                error = failure("it has backups with another password. Choose another path, or see \"portolan cluster create --restore\"");
             }
             error.context(format!("{} can't be used", target.url))
         })?;

@@ -1,4 +1,9 @@
 //! Plans `up --convert` (pure).
+//!
+//! The command first checks the whole deployment and the disk space, which is where `--dry-run` ends. It then removes the services
+//! that have the volume, and copies and verifies the data on its host: `shop_data` to `shop_data-1`, or the newest volume to
+//! `shop_data`. The keys of `x-store` move below `.old-TIME/`. Finally it deploys the file, and the empty replicas start when the
+//! first one leads. After an interruption, the same command continues, or goes back if it gets the former file.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +55,7 @@ pub fn assume_converted(
     {
         return refuse(format!(
             "no data is found for {volume}, so it would start empty. A volume has to keep its name in the file \
-             when it gains or loses x-per-copy; \"portolan volume ls\" lists them"
+             when it gains or loses x-per-replica; \"portolan volume ls\" lists them"
         ));
     }
     Ok(plans)

@@ -1,6 +1,9 @@
 //! Keeps the changes of hosts and networks, and the gossip key, from clients that have proved nothing.
 //!
 //! The routes follow from their rights, so a new route for operators is covered without another list.
+//!
+//! They are open to root, to the agent's own user, to users who may open Docker's socket, and on the admin socket. A new host limits
+//! its users from its start, until a server sends it the cluster's setting.
 
 use acl::Resource;
 use axum::http::{Method, StatusCode};
@@ -37,7 +40,7 @@ pub(crate) async fn require_operator(call: &Call) -> Result<(), Failure> {
         Err(Denied::User(user)) => format!("user {user} is neither: use sudo"),
         Err(Denied::Indirect) => "a health check, a watch or a proxy is neither".to_owned(),
         Err(Denied::Remote | Denied::Unknown(_)) => {
-            "the caller is no known user of this host: use sudo there, or a token after \"portolan secure -acl\"".to_owned()
+            "the caller is no known user of this host: use sudo there, or a token after \"portolan secure --acl\"".to_owned()
         }
     };
     let text = format!("Permission denied: this needs root or a user of Docker, and {why}");
