@@ -34,7 +34,10 @@ fn sizes() -> Vec<(&'static str, String)> {
         ("Compose containers on one host", fleet::CONTAINERS_A_HOST_MAX.to_string()),
         ("Replicas of a service with `x-per-replica`", fleet::COPIES_WITH_VOLUMES_MAX.to_string()),
         ("Labels of a host", fleet::LABELS_MAX.to_string()),
-        ("Size of a synced bind mount", bytes(fleet::TREE_BYTES_MAX.try_into().unwrap())),
+        (
+            "Size of a read-only bind mount that is synced between hosts",
+            bytes(fleet::TREE_BYTES_MAX.try_into().unwrap()),
+        ),
         ("Files in a synced bind mount", fleet::TREE_NODES_MAX.to_string()),
     ]
 }

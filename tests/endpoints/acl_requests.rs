@@ -50,7 +50,7 @@ pub(super) const ACCESS: &[Request] = &[
     read(
         "/v1/acl/token/<accessor>",
         "/v1/acl/token/6a1253d2-1785-24fd-91c2-f8e78c745511",
-        "Reads a token. The secret is hidden unless you can write tokens.",
+        "Reads a token. Its `SecretID` is hidden unless you may write tokens.",
     )
     .with(&[("expanded", "includes its roles and the rules of all its policies")]),
     read("/v1/acl/token/self", "/v1/acl/token/self", "Reads the token sent with the request."),
@@ -65,9 +65,9 @@ pub(super) const ACCESS: &[Request] = &[
         ("role", "filters by role ID"),
         ("authmethod", "filters by auth method"),
     ]),
-    get("/v1/acl/templated-policies", "/v1/acl/templated-policies", "Lists the templated policies."),
+    get("/v1/acl/templated-policies", "/v1/acl/templated-policies", "Lists the [templated policies](access-control.md#rules), such as `builtin/service`."),
     get("/v1/acl/templated-policy/name/<name>", "/v1/acl/templated-policy/name/builtin/dns", "Reads a templated policy."),
-    request("POST", "/v1/acl/templated-policy/preview/<name>", "/v1/acl/templated-policy/preview/builtin/service", "Shows the rules that a templated policy produces for a name.")
+    request("POST", "/v1/acl/templated-policy/preview/<name>", "/v1/acl/templated-policy/preview/builtin/service", "Shows the rules that a templated policy produces for the body's `Name`.")
         .body(r#"{"Name":"web"}"#),
     put(
         "/v1/acl/auth-method",
@@ -98,7 +98,7 @@ pub(super) const ACCESS: &[Request] = &[
     request("POST", "/v1/acl/logout", "/v1/acl/logout", "Deletes the token sent with the request. Returns 403 unless that token came from a login.")
         .completion(Completion::Status(403)),
     request("DELETE", "/v1/acl/binding-rule/<id>", "/v1/acl/binding-rule/000ed53c-e2d3-e7e6-31a5-c19bc3518a3d", "Deletes a binding rule."),
-    request("DELETE", "/v1/acl/auth-method/<name>", "/v1/acl/auth-method/ci", "Deletes an auth method with its rules and tokens."),
+    request("DELETE", "/v1/acl/auth-method/<name>", "/v1/acl/auth-method/ci", "Deletes an auth method with its binding rules and tokens."),
     put(
         "/v1/agent/token/<kind>",
         "/v1/agent/token/dns",

@@ -173,7 +173,7 @@ const SESSIONS: &[Request] = &[
         "/v1/session/create",
         "/v1/session/create",
         "Creates a session for locking keys. The session ends when its TTL expires, or when its node or one of its checks \
-         fails. `Behavior` decides whether its keys are then unlocked or deleted.",
+         fails. Its keys are then unlocked, or deleted if `Behavior` is `delete`.",
     )
     .body(r#"{"Name":"job","TTL":"30s","Behavior":"release","LockDelay":"15s"}"#),
     put(
@@ -246,7 +246,7 @@ const LOCAL: &[Request] = &[
     put(
         "/v1/agent/service/maintenance/<id>",
         "/v1/agent/service/maintenance/web1?enable=false",
-        "Turns maintenance mode on or off for a service. Maintenance mode adds a critical check.",
+        "Turns maintenance mode on or off for a service. Maintenance mode adds a critical check, which removes the instance from DNS.",
     )
     .with(&[("enable", "`true` or `false`; required"), ("reason", "a note shown in the maintenance check")]),
     put(
@@ -297,7 +297,7 @@ const AGENT: &[Request] = &[
         "/v1/agent/reload",
         "Reloads the configuration files, like SIGHUP.",
     ),
-    get("/v1/agent/metrics", "/v1/agent/metrics", "Reads the metrics under Consul's names.").with(
+    get("/v1/agent/metrics", "/v1/agent/metrics", "Reads the [metrics](metrics.md), with names that begin with `consul.`.").with(
         &[("format", "`prometheus` returns Prometheus format, if `telemetry.prometheus_retention_time` is above 0")],
     ),
     get(
@@ -325,7 +325,7 @@ const CATALOG: &[Request] = &[
         "/v1/catalog/register",
         "/v1/catalog/register",
         "Adds a node, service or checks to the catalog. Use this only for hosts without an agent, because an agent \
-         reverts outside changes to its node.",
+         would undo changes to its own node.",
     )
     .body(
         r#"{"Node":"h9","Address":"10.0.0.9","Service":{"ID":"db1","Service":"db","Port":5432},
@@ -441,7 +441,7 @@ const QUERIES: &[Request] = &[
 ];
 
 const COORDINATES: &[Request] = &[
-    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the network coordinates (for estimating round-trip times) of all datacenters' servers. Only distances from this datacenter are measured."),
+    get("/v1/coordinate/datacenters", "/v1/coordinate/datacenters", "Lists the network coordinates (for estimating round-trip times) of all datacenters' servers. They are accurate from this datacenter to another, but not between two other datacenters."),
     read("/v1/coordinate/nodes", "/v1/coordinate/nodes", "Lists the coordinates of all nodes."),
     put("/v1/coordinate/update", "/v1/coordinate/update", "Writes the coordinates of a node.").body(
         r#"{"Node":"n1","Coord":{"Vec":[0,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0.00001}}"#,
@@ -473,7 +473,7 @@ const OPERATION: &[Request] = &[
     )
     .with(&[("id", "the id of the new leader")])
     .completion(Completion::Status(500)),
-    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "Same as `PUT`.")
+    request("POST", "/v1/operator/raft/transfer-leader", "/v1/operator/raft/transfer-leader", "Transfers leadership, like `PUT`.")
         .completion(Completion::Status(500)),
     get(
         "/v1/operator/autopilot/configuration",
@@ -486,8 +486,8 @@ const OPERATION: &[Request] = &[
     get("/v1/operator/autopilot/health", "/v1/operator/autopilot/health", "Reads each server's health. Returns 429 if any server is unhealthy."),
     get("/v1/operator/usage", "/v1/operator/usage", "Counts the nodes, services and instances.")
         .with(&[("global", "includes what the token may read in other datacenters")]),
-    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads the servers' health in more detail."),
-    request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip key on all members.")
+    get("/v1/operator/autopilot/state", "/v1/operator/autopilot/state", "Reads more details than `autopilot/health`."),
+    request("POST", "/v1/operator/keyring", "/v1/operator/keyring", "Installs a gossip encryption key on all members.")
         .with(RELAY)
         .body(r#"{"Key":"rCGm4ofv5VIzhZeiY9ZnE1jmBlOsHYFbYmkYPmfJcLs="}"#),
     get("/v1/operator/keyring", "/v1/operator/keyring", "Lists the gossip keys, and how many members have each.")
@@ -513,7 +513,7 @@ const NETWORKS: &[Request] = &[
     get(
         "/v1/internal/network/<name>",
         "/v1/internal/network/shop",
-        "Reads a network. `Hosts` lists the hosts that use it, with their address blocks. An unknown name returns 404.",
+        "Reads a network. `Hosts` lists the hosts that use it, with each host's part of the subnet. An unknown name returns 404.",
     ),
     get(
         "/v1/internal/network-problems",
@@ -536,8 +536,8 @@ const NETWORKS: &[Request] = &[
         "/v1/internal/network-attach/<container>",
         "/v1/internal/network-attach/web",
         "Adds an interface to a running container on this host, like `portolan network attach`. Set one of `Network`, \
-         `Bridge` or `Macvlan`. `Address` is optional, except with `Bridge`. `Network` also accepts `Aliases`; the other \
-         two accept `Gateway`, `Mac` and `Interface`. Returns 403 unless you are root or can use this host's Docker \
+         `Bridge` or `Macvlan`. `Address` is optional, except with `Bridge`. With `Network`, you can set `Aliases`. With the other \
+         two, you can set `Gateway`, `Mac` and `Interface`. Returns 403 unless you are root or can use this host's Docker \
          socket, and 404 for an unknown container.",
     )
     .body(r#"{"Network":"shop","Aliases":["front"]}"#)

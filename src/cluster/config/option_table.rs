@@ -191,7 +191,7 @@ pub const OPTIONS: &[Setting] = &[
         .flag(&["rejoin"])
         .help("Rejoins the cluster after a restart, even if this agent had left it."),
     used("reconnect_timeout", Duration, "72h")
-        .help("Sets how long a failed member is kept before its node is removed."),
+        .help("Sets how long a failed host stays in the member list and the catalog."),
     warned("advertise_reconnect_timeout", Duration),
     warned("server_rejoin_age_max", Duration),
     warned("serf_lan", Text).flag(&["serf-lan-bind"]),
@@ -217,9 +217,9 @@ pub const OPTIONS: &[Setting] = &[
         .flag(&["serf-wan-allowed-cidrs"])
         .help("Allows datacenter links only with servers in these networks. Default: all networks."),
     used("primary_datacenter", Text, "")
-        .help("Names the datacenter that has the global tokens and policies. Default: this one."),
+        .help("Names the datacenter that holds the global ACL tokens and policies. Default: this one."),
     used("translate_wan_addrs", Switch, "false")
-        .help("Returns the WAN addresses of nodes and services in other datacenters."),
+        .help("Answers queries about other datacenters with WAN addresses (advertise_addr_wan)."),
     warned("primary_gateways", List).flag(&["primary-gateway"]),
     warned("primary_gateways_interval", Duration),
     // Logs.
@@ -259,13 +259,13 @@ pub const OPTIONS: &[Setting] = &[
         .flag(&["docker"])
         .help("Watches the local Docker Engine, and registers containers that publish a port as services."),
     used("docker.naming", Text, "compose")
-        .help("Sets how containers' services are named. compose uses SERVICE_NAME, the Compose service or the image. registrator follows Registrator's rules."),
+        .help("Sets how containers' services are named. The value compose uses SERVICE_NAME, the Compose service or the image. The value registrator follows Registrator's rules."),
     used("docker.dns", Switch, "true")
         .help("Lets this host's containers resolve service names. Requires docker.register."),
     used("docker.networks", Switch, "true")
         .help("Enables overlay networks (`portolan network`) on this host. Requires docker.register."),
     used("docker.remove_images_after", Duration, "1h")
-        .help("Removes images that `compose` brought to this host once they have been unused this long. 0s or --dev keeps all images. Less than 10m can break a running `up`."),
+        .help("Removes images that `compose` brought to this host once they have been unused this long. 0s or --dev keeps all images. Below 10m, an image may be removed during `up`."),
     used("docker.command_checks", Switch, "false")
         .help("Allows SERVICE_CHECK_CMD, a health check that runs a command inside the container."),
     used("discard_check_output", Switch, "false")
@@ -285,7 +285,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sets the TTL of answers about nodes."),
     used("dns_config.service_ttl", DurationMap, "")
         .reload()
-        .help("Sets the TTL of answers by service name, such as web, web* or *."),
+        .help("Maps service names or patterns (web, web*, *) to the TTL of their answers."),
     used("dns_config.allow_stale", Switch, "true")
         .reload()
         .help("Lets every server answer from its own state, without asking the leader."),
@@ -342,7 +342,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Lists the upstream DNS servers for names outside this cluster's domains."),
     // Performance and limits.
     used("performance.raft_multiplier", Number(1, 10), "1")
-        .help("Multiplies the timeouts of Raft. Consul's default is 5."),
+        .help("Multiplies Raft's timeouts. Higher values slow down leader failover. Consul's default is 5."),
     used("performance.rpc_hold_timeout", Duration, "7s")
         .help("Sets how long a request waits while there is no leader."),
     used("performance.leave_drain_time", Duration, "5s")
@@ -470,12 +470,12 @@ pub const OPTIONS: &[Setting] = &[
         .help("Sends no unencrypted traffic to other agents if encrypt is set."),
     used("disable_keyring_file", Switch, "false")
         .flag(&["disable-keyring-file"])
-        .help("Keeps the encryption keys only in memory."),
+        .help("Keeps the gossip encryption keys only in memory."),
     // Hosts that share no private network.
     used("site.id", Text, "")
         .help("Names this host's private network. Hosts with the same ID connect to each other's bind_addr. If set, the ports for traffic between agents listen on all addresses."),
     used("site.outbound_only", Switch, "false")
-        .help("Declares that hosts in other sites can't connect to this host directly. They use WireGuard instead."),
+        .help("Declares that hosts with another site.id can't connect to this host directly. They use WireGuard instead."),
     // The identities of hosts.
     used("admin_socket", Text, "")
         .flag(&["admin-socket"])
@@ -483,7 +483,7 @@ pub const OPTIONS: &[Setting] = &[
     used("secure.authority", Text, "")
         .help("Sets the fingerprint of the certificate authority (CA) that this host expects when it joins. The join line contains it."),
     used("secure.join_file", Text, "")
-        .help("Names the file with the join secret. After joining, the agent deletes the file if it has permission."),
+        .help("Names the file with the secret for joining a secure cluster. After joining, the agent deletes the file if it has permission."),
     used("secure.authority_file", Text, "")
         .help("Creates a secure cluster whose CA is derived from the secret in this file. The server then deletes the file if it has permission."),
     used("secure.server_if_needed", Switch, "false")
@@ -610,7 +610,7 @@ pub const OPTIONS: &[Setting] = &[
     used("zookeeper.enforce_quotas", Switch, "false")
         .help("Refuses writes beyond the hard limits in /zookeeper/quota. Give all servers the same value."),
     used("zookeeper.container_delay", Duration, "1m")
-        .help("Sets how long a container node stays after its last child is gone."),
+        .help("Sets how long a znode of type container stays after its last child is deleted."),
     used("zookeeper.max_request_bytes", Number(1024, 64 << 20), "1048575")
         .help("Limits the size of a request, like jute.maxbuffer."),
     used("zookeeper.max_connections", Number(1, 1 << 24), "50000")
@@ -644,15 +644,15 @@ pub const OPTIONS: &[Setting] = &[
     used("acl.token_ttl", Duration, "").help("Sets how long the servers must be unreachable before acl.down_policy applies. Default: 30s."),
     used("acl.enable_token_persistence", Switch, "true").help("Keeps the tokens that were set through the HTTP API across restarts."),
     used("acl.enable_key_list_policy", Switch, "false").help("Requires the list permission for listing keys. Set it on the servers."),
-    used("acl.tokens.initial_management", Text, "").help("Makes a server create a management token, which has all of Consul's permissions, with this secret."),
+    used("acl.tokens.initial_management", Text, "").help("Makes a server create a management token with this secret. The token may do everything except deploy."),
     used("acl.tokens.default", Text, "").reload().help("Sets the token for requests that don't send one."),
     used("acl.tokens.dns", Text, "").reload().help("Sets the token used to answer DNS queries."),
-    used("acl.tokens.agent_recovery", Text, "").reload().help("Sets a token for this agent's own endpoints that works even when no server is reachable."),
+    used("acl.tokens.agent_recovery", Text, "").reload().help("Sets a token for this agent's /v1/agent endpoints that works even when no server is reachable."),
     used("acl.tokens.agent", Text, "").reload().help("Sets the token that this host uses to join with auto_encrypt. Registering the node needs no token."),
     used("acl.tokens.master", Text, "").help("Is the older name of acl.tokens.initial_management."),
     used("acl.tokens.agent_master", Text, "").reload().help("Is the older name of acl.tokens.agent_recovery."),
     ignored("acl.tokens.config_file_service_registration", Text),
-    used("acl.tokens.replication", Text, "").reload().help("Sets the token that a server uses to replicate from the primary datacenter."),
+    used("acl.tokens.replication", Text, "").reload().help("Sets the token that a server uses to replicate ACLs from the primary datacenter."),
     warned("acl.tokens", Any).help("Applies to all keys of this block that are not listed separately."),
     warned("acl.tokens.managed_service_provider", Any),
     used("acl.enable_token_replication", Switch, "").help("Replicates all global tokens from the primary datacenter. Otherwise each token is replicated on first use."),
@@ -676,7 +676,7 @@ pub const OPTIONS: &[Setting] = &[
         .help("Blocks HTTP paths with these prefixes. Such requests return 403."),
     used("http_config.allow_write_http_from", List, "")
         .flag(&["allow-write-http-from"])
-        .help("Lists the networks that may write over HTTP. An empty list allows all."),
+        .help("Lists the networks, such as 10.0.0.0/8, that may write over HTTP. An empty list allows all."),
     used("http_config.allowed_hosts", List, "")
         .help("Lists extra host names, such as a reverse proxy's, that the HTTP API accepts from browsers on a loopback address."),
     used("http_config.response_headers", Map, "")

@@ -142,7 +142,7 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             "consul.data.damage",
             &["host", "file", "state"],
             "findings",
-            "corruption found in this server's data, by state: healing, healed (in the last 24 hours), waiting, disagreement",
+            "corruption found in this server's data, by state: healing, healed (in the last 24 hours), waiting (for other servers), disagreement (between servers)",
         ),
     ),
 ];
