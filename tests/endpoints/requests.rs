@@ -297,7 +297,7 @@ const AGENT: &[Request] = &[
         "/v1/agent/reload",
         "Reloads the configuration files, like SIGHUP.",
     ),
-    get("/v1/agent/metrics", "/v1/agent/metrics", "Reads the [metrics](metrics.md), with names that begin with `consul.`.").with(
+    get("/v1/agent/metrics", "/v1/agent/metrics", "Reads the metrics under Consul's names, which by default begin with `consul.`.").with(
         &[("format", "`prometheus` returns Prometheus format, if `telemetry.prometheus_retention_time` is above 0")],
     ),
     get(

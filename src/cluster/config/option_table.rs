@@ -219,7 +219,7 @@ pub const OPTIONS: &[Setting] = &[
     used("primary_datacenter", Text, "")
         .help("Names the datacenter that holds the global ACL tokens and policies. Default: this one."),
     used("translate_wan_addrs", Switch, "false")
-        .help("Answers queries about other datacenters with WAN addresses (advertise_addr_wan)."),
+        .help("Answers queries about other datacenters with the WAN addresses of nodes (advertise_addr_wan) and services."),
     warned("primary_gateways", List).flag(&["primary-gateway"]),
     warned("primary_gateways_interval", Duration),
     // Logs.
@@ -644,7 +644,7 @@ pub const OPTIONS: &[Setting] = &[
     used("acl.token_ttl", Duration, "").help("Sets how long the servers must be unreachable before acl.down_policy applies. Default: 30s."),
     used("acl.enable_token_persistence", Switch, "true").help("Keeps the tokens that were set through the HTTP API across restarts."),
     used("acl.enable_key_list_policy", Switch, "false").help("Requires the list permission for listing keys. Set it on the servers."),
-    used("acl.tokens.initial_management", Text, "").help("Makes a server create a management token with this secret. The token may do everything except deploy."),
+    used("acl.tokens.initial_management", Text, "").help("Makes a server create a management token with this secret. The token has every ACL permission except deploy."),
     used("acl.tokens.default", Text, "").reload().help("Sets the token for requests that don't send one."),
     used("acl.tokens.dns", Text, "").reload().help("Sets the token used to answer DNS queries."),
     used("acl.tokens.agent_recovery", Text, "").reload().help("Sets a token for this agent's /v1/agent endpoints that works even when no server is reachable."),
