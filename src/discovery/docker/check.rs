@@ -6,6 +6,8 @@
 //!
 //! With `--network host`, each exposed port counts as the container's own, except the port of the agent's HTTP API. A
 //! path that doesn't begin with `/` makes the check critical, with the reason as its output.
+//!
+//! A port gets one such check. If several are set, the first of `HTTP`, `HTTPS`, `CMD`, `SCRIPT`, `TTL`, `TCP` and `GRPC` applies.
 
 use base::go_format::{GoError, parse_duration_nanos};
 use base::model::host_port;
