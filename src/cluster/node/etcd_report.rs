@@ -2,6 +2,7 @@
 //!
 //! The figures go to `/v1/agent/self`. The problems go to the catalog, where `status` on every host and the
 //! alerts find them. Their sentences have no changing figure, so a busy keyspace causes no writes there.
+//! Only an administrator on a server sees the largest prefixes, because they are parts of keys.
 
 use std::sync::Arc;
 use std::time::Duration;

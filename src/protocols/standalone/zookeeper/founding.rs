@@ -5,6 +5,8 @@
 //! A server that has seen an ensemble takes no part in that, and waits until the leader adds its folder.
 //! With `db.autocreate=false`, the same holds for a server without the file `initialize`.
 //!
+//! So a server that has lost its data gets the tree before it votes. ZooKeeper lets it vote at once, which can lose acknowledged writes.
+//!
 //! A standalone server has no port for other servers. So the founders also ask the absent ones as clients.
 //!
 //! A majority of founders waits five seconds for the rest. A server removes the file `initialize` when it has joined an
