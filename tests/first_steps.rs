@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use crate::harness::{free_address, free_network, has_programs, program};
@@ -31,6 +31,27 @@ async fn shell(line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+/// Starts the server of `make run` in a process group of its own, as a terminal does. Returns it with what it has printed.
+async fn make_run(address: Ipv4Addr) -> (Child, String) {
+    let mut command = script("dev", &address.to_string());
+    command.process_group(0).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut server = command.spawn().unwrap();
+
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let mut greeting = String::new();
+    while !greeting.contains("Ctrl-C") {
+        let line = timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap();
+        greeting.push_str(line.expect("the server runs").trim());
+        greeting.push('\n');
+    }
+    (server, greeting)
+}
+
+fn signal_group(server: &Child, signal: Signal) {
+    let pid = Pid::from_raw(server.id().unwrap().try_into().unwrap()).unwrap();
+    kill_process_group(pid, signal).unwrap();
+}
+
 /// The commands of the README's example with their output, for a server at `address`.
 fn readme_requests(address: Ipv4Addr) -> Vec<(String, String)> {
     let readme = std::fs::read_to_string(format!("{ROOT}/README.md")).unwrap();
@@ -51,16 +72,7 @@ async fn make_run_prints_the_requests_of_the_readme_and_they_give_its_output() {
         return;
     }
     let address = free_address();
-    let mut command = script("dev", &address.to_string());
-    let mut server = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-
-    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
-    let mut greeting = String::new();
-    while !greeting.contains("Ctrl-C") {
-        let line = timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap();
-        greeting.push_str(line.expect("the server runs").trim());
-        greeting.push('\n');
-    }
+    let (mut server, greeting) = make_run(address).await;
 
     let requests = readme_requests(address);
     assert_eq!(requests.len(), 4);
@@ -73,13 +85,22 @@ async fn make_run_prints_the_requests_of_the_readme_and_they_give_its_output() {
     assert!(shell(&format!("curl -fL {web_ui}")).await.contains("<html"));
 
     // No log lines have buried the greeting.
-    let pid = Pid::from_raw(server.id().unwrap().try_into().unwrap()).unwrap();
-    kill_process(pid, Signal::INT).unwrap();
+    signal_group(&server, Signal::INT);
     let mut log = String::new();
     let mut stderr = server.stderr.take().unwrap();
     timeout(DEADLINE, stderr.read_to_string(&mut log)).await.unwrap().unwrap();
     assert!(!log.contains("DEBUG") && !log.contains("INFO"), "{log}");
     assert!(server.wait().await.unwrap().success(), "{log}");
+}
+
+#[tokio::test]
+async fn make_run_ends_with_its_terminal() {
+    if !has_programs(&["curl", "dig"]) {
+        return;
+    }
+    let (mut server, _) = make_run(free_address()).await;
+    signal_group(&server, Signal::HUP);
+    timeout(DEADLINE, server.wait()).await.expect("the server stops").unwrap();
 }
 
 #[tokio::test]
