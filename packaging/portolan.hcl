@@ -1,4 +1,4 @@
-# The configuration of Portolan on this host. `portolan agent -help` lists all options.
+# The configuration of Portolan on this host. `portolan agent --help` lists all options.
 #
 # The service reads all files in this folder that end in .hcl or .json, sorted by name. `portolan cluster create` and
 # `portolan cluster join` write cluster.hcl; options here override those there. After a change:

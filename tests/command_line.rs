@@ -79,6 +79,10 @@ async fn listings_print_json() {
         ("catalog instances web", "/0/Service", json!("web")),
         ("services ls", "/1/Name", json!("web")),
         ("kv ls shop/", "", json!(["shop/color"])),
+        ("kv get shop --recurse", "/0/Value", json!("Ymx1ZQ==")),
+        ("kv get shop/color", "/Flags", json!(3)),
+        ("maint", "", json!([])),
+        ("members stray", "/0/Status", json!("alive")),
         ("session ls", "/0/Name", json!("keeper")),
         ("operator raft list-peers", "/0/Leader", json!(true)),
         ("keyring --list", "/0/NumNodes", json!(1)),
@@ -127,6 +131,25 @@ async fn a_value_that_looks_like_a_flag_is_stored() {
     for value in ["-5", "-value", "-cas", "--flags=3", "--help", "--"] {
         session.succeed(&format!("kv put key {value}")).await;
         assert_eq!(session.succeed("kv get key").await.trim_end(), value);
+    }
+
+    // Beside another flag, the word is a mistake.
+    assert_eq!(session.run("kv put key --flags=1 --acqiure").await.0, 1);
+    assert_eq!(session.succeed("kv get key").await.trim_end(), "--");
+}
+
+#[tokio::test]
+async fn a_switch_takes_the_value_that_its_help_shows() {
+    if is_consul() {
+        return;
+    }
+    let session = Session::start().await;
+    session
+        .succeed("operator autopilot set-config --cleanup-dead-servers false --min-quorum=1")
+        .await;
+    let settings = session.succeed("operator autopilot get-config").await;
+    for setting in ["CleanupDeadServers = false", "MinQuorum = 1"] {
+        assert!(settings.contains(setting), "{settings}");
     }
 }
 
@@ -179,8 +202,10 @@ async fn the_man_page_has_all_commands_with_their_flags() {
 
         let words: Vec<_> = path.split(' ').chain(["--help"]).collect();
         let (_, help) = command(&words, &[]).await;
+        // The agent's help also names Consul's options that have no effect. Their lines begin with the key.
         let flags = help
             .lines()
+            .filter(|line| line.trim_start().starts_with('-'))
             .filter_map(|line| line.split_whitespace().take(2).find(|word| word.starts_with("--")));
         for flag in flags {
             assert!(section.contains(flag) || shared.contains(flag), "{path} lacks {flag}");

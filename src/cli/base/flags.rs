@@ -7,7 +7,8 @@
 //! Go ends the flags at the first argument. Here flags may also follow arguments, but a line that Go's rule accepts
 //! keeps its meaning:
 //!
-//! - After an argument, a word that names no flag of the command is another argument.
+//! - After an argument, a word that names no flag of the command is another argument. With two dashes it is an error
+//!   instead, if the command has all its arguments or would store the word.
 //! - A command that runs another one marks its arguments with `trailing_var_arg`. Its flags end where the other begins.
 //! - A command that stores its last argument marks its arguments with `allow_hyphen_values`. So `kv put key -cas`
 //!   stores `-cas`, whereas `kv put key value -cas` has a flag.
@@ -66,7 +67,11 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
         }
         let has_dash = word != "-" && word.starts_with('-');
         let is_known = is_help(word) || find(command, split_flag(word).0).is_some();
-        if !(has_dash && (is_known || is_strict || arguments.is_empty())) {
+        let is_flag = is_known
+            || is_strict
+            || arguments.is_empty()
+            || is_mistyped_flag(command, word, arguments.len());
+        if !(has_dash && is_flag) {
             if !is_strict && ends_flags(command, arguments.len(), rest.len()) {
                 break;
             }
@@ -100,19 +105,36 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
 /// Whether an argument and all words after it are arguments. `earlier` arguments precede it, and `remaining` counts the
 /// words from it on.
 fn ends_flags(command: &Command, earlier: usize, remaining: usize) -> bool {
-    // A command without arguments ignores or refuses the rest of the line.
-    let Some(positional) = command.get_positionals().find(|arg| !arg.is_hide_set()) else {
-        return true;
+    // A command without arguments may ignore a stray word, as Consul does, but must not ignore the flags behind it.
+    let Some(positional) = visible_positional(command) else {
+        return false;
     };
 
-    // The name has a word for each argument, as in `PREFIX CHILD`.
-    let names = positional.get_value_names().unwrap_or_default();
-    let expected: usize = names.iter().map(|name| name.split(' ').count()).sum();
+    let expected = expected_count(positional);
     if positional.is_trailing_var_arg_set() {
         earlier + 1 >= expected
     } else {
         positional.is_allow_hyphen_values_set() && earlier == 0 && remaining <= expected
     }
+}
+
+/// Whether a word that follows `earlier` arguments is meant as a flag, although the command has no flag of this name.
+fn is_mistyped_flag(command: &Command, word: &str, earlier: usize) -> bool {
+    let Some(positional) = visible_positional(command) else { return false };
+    let has_flags_form =
+        word.strip_prefix("--").is_some_and(|name| name.starts_with(char::is_alphabetic));
+    has_flags_form
+        && (positional.is_allow_hyphen_values_set() || earlier >= expected_count(positional))
+}
+
+/// The name of the arguments has a word for each, as in `PREFIX CHILD`.
+fn expected_count(positional: &Arg) -> usize {
+    let names = positional.get_value_names().unwrap_or_default();
+    names.iter().map(|name| name.split(' ').count()).sum()
+}
+
+fn visible_positional(command: &Command) -> Option<&Arg> {
+    command.get_positionals().find(|arg| !arg.is_hide_set())
 }
 
 /// The help of a command. That of the whole program shows the commands in groups.
@@ -151,7 +173,18 @@ fn parse_flag<'a>(
     };
     let name = arg.get_long().unwrap_or(name);
     if is_switch(arg) {
-        let text = inline.unwrap_or("true");
+        // Go would take the word in `--flag false` for an argument, and turn the switch on. If the command has no arguments,
+        // the word can only be the value.
+        let (text, tail) = match (inline, tail.split_first()) {
+            (Some(text), _) => (text, tail),
+            (None, Some((word, after)))
+                if matches!(word.as_str(), "true" | "false")
+                    && visible_positional(command).is_none() =>
+            {
+                (word.as_str(), after)
+            }
+            (None, _) => ("true", tail),
+        };
         let switch = match text {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => "true",
             "0" | "f" | "F" | "false" | "FALSE" | "False" => "false",
@@ -262,7 +295,10 @@ mod tests {
             ("kv put a -cas -- -cas", "p kv put --cas -- a -cas"),
             ("lock a -n 2 ls -n 3 -- b", "p lock --n=2 -- a ls -n 3 -- b"),
             ("members -y", "p members --yes --"),
-            ("members a -y", "p members -- a -y"),
+            ("members a -y", "p members --yes -- a"),
+            ("members --yes false", "p members --"),
+            ("members --yes true a", "p members --yes -- a"),
+            ("kv put --cas false", "p kv put --cas -- false"),
             ("network a --tag b -tag=c", "p network --tag=b --tag=c -- a"),
             ("network a -- -tag", "p network -- a -tag"),
         ];
@@ -280,8 +316,15 @@ mod tests {
             ("", 127, "Usage"),
             ("bogus", 127, "Usage"),
             ("kv", 1, "Usage"),
+            (
+                "--token=secret kv put",
+                127,
+                "has no command \"--token\". Put flags after the command.",
+            ),
             ("kv bogus", 1, "Usage"),
             ("kv put -x", 1, "flag provided but not defined: -x\n"),
+            ("kv put a --flags=1 --css", 1, "flag provided but not defined: -css\n"),
+            ("kv put a b --css", 1, "flag provided but not defined: -css\n"),
             ("network a -x", 1, "flag provided but not defined: -x\n"),
             ("kv put -flags", 1, "flag needs an argument: -flags\n"),
             ("kv put -cas=2", 1, "invalid boolean value \"2\" for -cas: parse error\n"),

@@ -19,7 +19,7 @@ pub struct Listing {
     /// Output format: table or json.
     #[arg(long, value_name = "format", value_parser = parse_format)]
     format: Option<Format>,
-    /// The same as --format json.
+    /// The same as --format json, unless --format is given.
     #[arg(long)]
     json: bool,
 }
@@ -46,7 +46,7 @@ fn parse_format(text: &str) -> Result<Format, UnknownFormat> {
 
 impl Listing {
     pub fn is_json(self) -> bool {
-        self.json || self.format == Some(Format::Json)
+        self.format.map_or(self.json, |format| format == Format::Json)
     }
 
     /// Prints rows, of which the first has the headings. In JSON, each further row is an object in an array.

@@ -79,6 +79,14 @@ pub fn meant(words: &[String], commands: Commands) -> Vec<String> {
 /// that it stays on the screen.
 pub(super) fn unknown(command: &Command, word: &str) -> String {
     let name = command.get_bin_name().unwrap_or_else(|| command.get_name());
+    // The value of a flag may be a token.
+    if let Some(flag) = word.split('=').next().filter(|flag| flag.starts_with('-')) {
+        return format!(
+            "{}\n{name} has no command {flag:?}. Put flags after the command.",
+            help_of(command)
+        );
+    }
+
     let near = nearest(command, word);
     let near = near.map(|near| format!(" Did you mean \"{name} {near}\"?")).unwrap_or_default();
     format!("{}\n{name} has no command {word:?}.{near}", help_of(command))

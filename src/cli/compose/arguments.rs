@@ -205,7 +205,7 @@ fn is_default_when_empty(arg: &Arg) -> bool {
 
 fn is_number(arg: &Arg) -> bool {
     let kinds = arg.get_value_names().unwrap_or_default();
-    kinds.iter().any(|kind| matches!(kind.as_str(), "number" | "seconds"))
+    kinds.iter().any(|kind| matches!(kind.as_str(), "number" | "seconds" | "lines"))
 }
 
 #[cfg(test)]
@@ -247,6 +247,7 @@ mod tests {
                 "up web --dry-run --timeout=5 --wait --timeout=3",
             ),
             ("-profile logs -follow -tail=2", "--project-name=rofile logs --follow --tail=2"),
+            ("logs -no-color -n5", "logs --no-color --tail=5"),
             ("list -format json", "list --format=json"),
             ("rm -y", "rm --yes"),
             ("--compatibility --version", "--compatibility version"),

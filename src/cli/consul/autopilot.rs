@@ -171,7 +171,7 @@ fn set<T>(field: &mut T, wanted: Option<T>) {
 
 impl State {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        if !matches!(self.format.as_str(), "pretty" | "json") {
+        if !matches!(self.format.as_str(), "pretty" | "table" | "json") {
             return console.fail(format_args!("Invalid format: {}", self.format));
         }
         let answer = self.target.open()?.get("operator/autopilot/state", &[]).await;

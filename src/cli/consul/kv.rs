@@ -14,7 +14,7 @@ use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use config::parse_integer;
 use reqwest::Method;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::kv_export::{Export, Import};
 
@@ -32,6 +32,8 @@ pub(super) enum Kv {
 }
 
 /// Prints a value, or lists keys.
+///
+/// With --format json, values are in base64, as in the HTTP API.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub(super) struct Get {
@@ -115,7 +117,7 @@ pub(super) struct Delete {
 }
 
 /// A key as the HTTP API returns it.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Pair {
     pub(super) key: String,
@@ -151,11 +153,6 @@ impl Get {
         if key.is_empty() && !self.recurse && !self.keys {
             return console.fail("Error! Missing KEY argument");
         }
-        if self.listing.is_json() && !self.keys {
-            return console.fail(
-                "--format json needs --keys. \"kv export\" prints keys with their values as JSON.",
-            );
-        }
         let api = self.target.open()?;
         if self.keys {
             let query = [("keys", ""), ("separator", self.separator.as_str())];
@@ -167,8 +164,11 @@ impl Get {
                 console.print(key)?;
             }
         } else if self.recurse {
-            for (at, pair) in list::<Pair>(&api, key, &[("recurse", "")]).await?.iter().enumerate()
-            {
+            let pairs = list::<Pair>(&api, key, &[("recurse", "")]).await?;
+            if self.listing.is_json() {
+                return print_json(&pairs, console).map(|()| DONE);
+            }
+            for (at, pair) in pairs.iter().enumerate() {
                 if at > 0 && self.detailed {
                     console.print("")?;
                 }
@@ -179,6 +179,9 @@ impl Get {
             let Some(pair) = found.first() else {
                 return console.fail(format_args!("Error! No key exists at: {key}"));
             };
+            if self.listing.is_json() {
+                return print_json(pair, console).map(|()| DONE);
+            }
             self.show(pair, console)?;
         }
         Ok(DONE)
@@ -216,6 +219,24 @@ impl Get {
     }
 }
 
+/// The name of the flag that a value looks like. It leaves out what follows a `=`, which may be a token.
+fn resembled_flag(value: &str) -> Option<&str> {
+    let flag = value.split('=').next()?;
+    let name = flag.strip_prefix('-')?;
+    let resembles = match name.strip_prefix('-') {
+        Some(long) => {
+            long.starts_with(|sign: char| sign.is_ascii_lowercase())
+                && long.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == '-')
+        }
+        None => {
+            let put = <Put as clap::Args>::augment_args(clap::Command::new("put"));
+            matches!(name, "h" | "help")
+                || put.get_arguments().any(|arg| arg.get_long() == Some(name))
+        }
+    };
+    resembles.then_some(flag)
+}
+
 impl Put {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let (key, data) = match self.args.as_slice() {
@@ -229,6 +250,12 @@ impl Put {
                 ));
             }
         };
+        if let Some(flag) = resembled_flag(data) {
+            console.print_error(format_args!(
+                "Warning: {flag} is stored as the value, because it is the only word after the key. If you meant a \
+                 flag, put it before the key."
+            ))?;
+        }
         let mut data = match read_input(data) {
             Ok(data) => data,
             Err(error) => return console.fail(format_args!("Error! {error:#}")),
@@ -359,6 +386,23 @@ pub(super) async fn list<T: serde::de::DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use crate::table::COMMANDS;
+
+    #[test]
+    fn a_value_that_looks_like_a_flag_is_named_without_its_secret() {
+        for (value, flag) in [
+            ("--acquire", Some("--acquire")),
+            ("-token=secret", Some("-token")),
+            ("--flgs=1", Some("--flgs")),
+            ("-h", Some("-h")),
+            ("-5", None),
+            ("-", None),
+            ("-Xmx1g", None),
+            ("-----BEGIN KEY-----", None),
+            ("--a b", None),
+        ] {
+            assert_eq!(super::resembled_flag(value), flag, "{value}");
+        }
+    }
 
     const PAIR: &str = r#"[{"LockIndex":1,"Key":"a/b","Flags":42,"Value":"eA==",
         "CreateIndex":2,"ModifyIndex":3}]"#;

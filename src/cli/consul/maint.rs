@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use cli_base::answer::Answer;
 use cli_base::console::{Console, DONE};
+use cli_base::listing::{Listing, print_json};
 use cli_base::path::ApiPath;
 use cli_base::target::Target;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The id of the check that is critical while the node is in maintenance mode.
 const NODE_CHECK: &str = "_node_maintenance";
@@ -36,12 +37,14 @@ pub(super) struct Maint {
     /// Only for the service with this id; by default for the whole node.
     #[arg(long, value_name = "id")]
     service: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
     #[arg(hide = true)]
     args: Vec<String>,
 }
 
 /// A check as the HTTP API returns it.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Check {
     #[serde(rename = "CheckID")]
@@ -80,6 +83,10 @@ impl Maint {
                 "Service id is empty; nothing was changed. For the whole node, leave --service out",
             );
         }
+        if self.listing.is_json() && (self.enable || self.disable) {
+            return console
+                .fail("--format json is only for the list, without --enable and --disable");
+        }
         if self.enable || self.disable {
             self.switch(console).await
         } else {
@@ -114,13 +121,19 @@ impl Maint {
     async fn show(&self, console: &mut Console<'_>) -> Result<u8> {
         let checks =
             self.target.open()?.get_json::<BTreeMap<String, Check>>("agent/checks", &[]).await;
-        for check in checks.context("Error getting checks")?.into_values() {
+        let mut checks: Vec<_> = checks.context("Error getting checks")?.into_values().collect();
+        checks.retain(|check| check.id == NODE_CHECK || check.id.starts_with(SERVICE_CHECK));
+        if self.listing.is_json() {
+            return print_json(&checks, console).map(|()| DONE);
+        }
+
+        for check in checks {
             if check.id == NODE_CHECK {
                 console.print(format_args!(
                     "Node:\n  Name:   {}\n  Reason: {}\n",
                     check.node, check.notes
                 ))?;
-            } else if check.id.starts_with(SERVICE_CHECK) {
+            } else {
                 let Check { service_id, service_name, notes, .. } = check;
                 console.print(format_args!(
                     "Service:\n  ID:     {service_id}\n  Name:   {service_name}\n  \

@@ -19,7 +19,7 @@ const SUMMARY_CHARS_MAX: usize = 80;
 const RUNS_A_COMMAND: [&str; 4] = ["compose exec", "compose run", "exec", "watch"];
 
 /// The commands that list something, although their summary doesn't begin with "Lists".
-const OTHER_LISTINGS: [&str; 3] = ["keyring", "kv get", "status"];
+const OTHER_LISTINGS: [&str; 5] = ["keyring", "kv get", "maint", "node label", "status"];
 
 /// The words with which the help of a command mentions a question.
 const QUESTIONS: [&str; 5] =
@@ -129,9 +129,12 @@ impl Entry<'_> {
     /// Each flag is recognised before and after the arguments, with one dash or two.
     fn check_order(&self) -> Vec<String> {
         let arguments = self.arguments();
-        if arguments.is_empty() || RUNS_A_COMMAND.contains(&self.path.as_str()) {
+        if RUNS_A_COMMAND.contains(&self.path.as_str()) {
             return Vec::new();
         }
+        // A stray word must not make a command without arguments drop the flags behind it.
+        let is_stray = arguments.is_empty() && !self.is_of_compose();
+        let arguments = if is_stray { "stray".to_owned() } else { arguments };
 
         let mut broken = Vec::new();
         if self.is_of_compose() {

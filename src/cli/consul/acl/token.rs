@@ -132,7 +132,7 @@ pub(crate) struct Read {
 /// Changes a token.
 ///
 /// A flag such as --policy-name replaces all policies of the token, and an empty value removes them.
-/// The flags that begin with -append add to them. A kind of right that no flag names stays.
+/// The flags that begin with --append add to them. A kind of right that no flag names stays.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Update {
     #[command(flatten)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use cli_base::columns::printable;
 use cli_base::console::{Console, DONE, FAILED};
+use cli_base::listing::{Listing, print_json};
 use cli_base::target::Servers;
 use deploy::Fleet;
 use fleet_types::api::{ContainerView, HostChange, HostView, ProjectView};
@@ -29,6 +30,8 @@ const MEBIBYTE: u64 = 1024 * 1024;
 pub(crate) struct Label {
     #[command(flatten)]
     target: Servers,
+    #[command(flatten)]
+    listing: Listing,
     /// The host, and then NAME=VALUE to set a label, or NAME- to remove one.
     #[arg(value_name = "HOST [LABEL]")]
     args: Vec<String>,
@@ -164,8 +167,12 @@ impl Label {
 
         let labels =
             Fleet::new(api.clone(), false).change_host(host, &change).await?.settings.labels;
-        for (name, value) in labels {
-            console.print(format_args!("{name}={value}"))?;
+        if self.listing.is_json() {
+            print_json(&labels, console)?;
+        } else {
+            for (name, value) in labels {
+                console.print(format_args!("{name}={value}"))?;
+            }
         }
         before.advise(&api, console).await.map(|()| DONE)
     }

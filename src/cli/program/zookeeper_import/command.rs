@@ -102,7 +102,7 @@ impl Import {
         let kinds = find_kinds(&folders, &nodes, &mut builder);
         ensure!(
             !is_named || kinds.unknown == 0,
-            "Nothing was imported: {} nodes are in no readable file of -source-dir. Name the present dataDir and \
+            "Nothing was imported: {} nodes are in no readable file of --source-dir. Name the present dataDir and \
              dataLogDir of ZooKeeper. Snapshots with snappy can't be read",
             kinds.unknown
         );
@@ -116,7 +116,7 @@ impl Import {
         let answer = api.send(Method::PUT, ROUTE, query.as_slice(), body).await?;
         ensure!(
             answer.status != 409,
-            "Nothing was imported: the cluster's tree is in use already. -overwrite replaces it"
+            "Nothing was imported: the cluster's tree is in use already. --overwrite replaces it"
         );
         answer.expect_ok()?.expect_done()?;
         console.print(format_args!("Imported {node_count} nodes."))?;
@@ -154,7 +154,7 @@ fn print_losses(kinds: &Kinds, ephemerals: &[String], console: &mut Console<'_>)
     if unknown > 0 {
         console.print(format_args!(
             "Any container and TTL nodes among {unknown} of them have become persistent, because only ZooKeeper's files \
-             show which they are. To keep them, import again with -overwrite and -source-dir."
+             show which they are. To keep them, import again with --overwrite and --source-dir."
         ))?;
     }
     console.print("/zookeeper/config lists the new servers, not the old ones.")?;

@@ -18,7 +18,7 @@ const WINDOW: usize = 64;
 const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// What a node is assumed to take besides its path, data and ACL.
 const NODE_BYTES: usize = 128;
-const MORE_RIGHTS: &str = "Use -digest with a user who has the permissions READ and ADMIN, or with ZooKeeper's \
+const MORE_RIGHTS: &str = "Use --digest with a user who has the permissions READ and ADMIN, or with ZooKeeper's \
     superDigest user, or restart ZooKeeper with skipACL=yes";
 
 /// Why a tree can't be copied in full.
@@ -35,7 +35,7 @@ pub(super) enum CopyError {
     #[error("the tree is larger than {}", size::exact(SPACE_BYTES_MAX as u64))]
     TooLarge,
     #[error(
-        "ZooKeeper requires a login, and the import has only -digest and -source-cert. If it requires SASL, restart \
+        "ZooKeeper requires a login, and the import has only --digest and --source-cert. If it requires SASL, restart \
          one of its servers without sessionRequireClientSASLAuth and enforce.auth.enabled, and import from that"
     )]
     LoginRequired,

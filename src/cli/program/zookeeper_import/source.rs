@@ -104,12 +104,12 @@ impl Source {
         let mut logins = Vec::new();
         for flag in &self.digest {
             let text = base::encoding::decode_text(read_input(flag)?)
-                .map_err(|why| anyhow!("-digest: {why}"))?;
+                .map_err(|why| anyhow!("--digest: {why}"))?;
             logins.extend(text.lines().filter(|line| !line.is_empty()).map(str::to_owned));
         }
         ensure!(
             logins.iter().all(|login| login.contains(':')),
-            "-digest must be USER:PASSWORD or @FILE"
+            "--digest must be USER:PASSWORD or @FILE"
         );
         Ok(logins)
     }
@@ -117,7 +117,7 @@ impl Source {
     fn connector(&self) -> Result<Option<TlsConnector>> {
         ensure!(
             self.certificate.is_some() == self.key.is_some(),
-            "-source-cert and -source-key need each other"
+            "--source-cert and --source-key need each other"
         );
         if !self.uses_tls
             && self.authority.is_none()
@@ -162,7 +162,7 @@ async fn dial(
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         ensure!(
             certificate.is_some_and(|certificate| zookeeper_api::names_host(certificate, name)),
-            "the server's certificate is not for {name}; give its name with -source-server-name"
+            "the server's certificate is not for {name}; give its name with --source-server-name"
         );
         Box::new(stream)
     } else {
