@@ -140,7 +140,7 @@ def dashboard_queries() -> list[str]:
 def unknown_metrics(texts: list[str]) -> Iterator[str]:
     """Finds metrics that the table in docs/metrics.md doesn't have."""
     table = (HERE.parent / "docs/metrics.md").read_text()
-    known = set(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE))
+    known = set(re.findall(r"^\| `(\w+)` ", table, re.MULTILINE))
     for name in sorted(set(re.findall(r"(?<![\w:])(?:portolan|process)_\w+", " ".join(texts)))):
         if name not in known and name.removesuffix("_bucket") not in known:
             yield f"no such metric: {name}"
