@@ -17,6 +17,8 @@ use super::format::{Format, add_labels};
 use super::invocation::Invocation;
 
 /// Lists the project's named volumes.
+///
+/// It lists those that the project has created, each with its host.
 #[derive(Debug, clap::Args)]
 pub(super) struct Volumes {
     /// table, json for an object on each line, or a template such as {{.Name}}.

@@ -13,7 +13,8 @@ use serde::Deserialize;
 
 /// Lists service instances and their health.
 ///
-/// Without SERVICE, it lists the instances of all services. DNS leaves out instances that are critical.
+/// Each has its host and address. Without SERVICE, it lists the instances of all services.
+/// DNS leaves out instances that are critical.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Instances {
     #[command(flatten)]

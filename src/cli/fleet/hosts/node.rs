@@ -66,7 +66,8 @@ pub(crate) enum Node {
 
 /// Lists the hosts with roles and usage.
 ///
-/// The network is in bytes a second, and the disk is the fullest one with data of Docker or of the agent.
+/// It also shows their identities. The network is in bytes a second, and the disk is the fullest one with data of Docker or
+/// of the agent.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Ls {
     #[command(flatten)]

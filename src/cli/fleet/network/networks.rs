@@ -53,6 +53,8 @@ pub(crate) struct Create {
 }
 
 /// Shows a network and its hosts.
+///
+/// These are the hosts that have containers in the network.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Inspect {
     #[command(flatten)]

@@ -45,5 +45,5 @@ pub struct Provisioning {
 
 /// A flag for the program on a host, if it has a value.
 pub(super) fn flag(name: &str, value: Option<impl std::fmt::Display>) -> Option<String> {
-    value.map(|value| format!("-{name}={value}"))
+    value.map(|value| format!("--{name}={value}"))
 }

@@ -290,6 +290,8 @@ fn rows(treatment: Treatment) -> impl Iterator<Item = (Vec<String>, &'static str
 
 const ABOUT: &str = r#"Runs a replacement for etcd. ETCD_DATA_DIR is the same as --data-dir, and so on.
 
+It uses only the ports that its flags, variables or file name. A link named "etcd" to this binary runs this command.
+
 As in etcd, you can't set both a flag and its variable, and a configuration file replaces all flags and variables. The
 file can't use YAML aliases. These are the flags of etcd 3.4 to 3.7 with their defaults, and each may begin with
 "experimental-". A refused flag stops the start unless it is turned off. A needless flag is accepted, and the log says

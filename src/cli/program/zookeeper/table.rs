@@ -10,6 +10,8 @@ pub(super) const USAGE: &str = "Usage: portolan zookeeper [-Dzookeeper.KEY=VALUE
 
 const ABOUT: &str = r#"Runs a replacement for ZooKeeper.
 
+It reads the configuration file and myid, and uses only the ports that they name.
+
 A file without server.N lines starts a standalone server. A line has the form
 server.N=HOST:PORT:PORT[:observer][;[HOST:]CLIENT_PORT]. SIGTERM hands over leadership and exits with code 0. An invalid
 configuration exits with code 2.
