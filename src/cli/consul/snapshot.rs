@@ -79,6 +79,10 @@ pub(super) struct Import {
 /// Verifies a snapshot file.
 ///
 /// It shows the size, the index and the term.
+///
+/// If the backup has data of etcd or ZooKeeper, it also lists the files with that data: etcd.bin for etcd's v3 API,
+/// etcd-v2.bin for its v2 API, and zookeeper.bin. A full backup has zookeeper.bin if a client has ever opened a
+/// session, or if a tree was imported.
 #[derive(Debug, clap::Args)]
 pub(super) struct Inspect {
     #[arg(value_name = "FILE")]

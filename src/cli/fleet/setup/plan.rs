@@ -1,4 +1,7 @@
 //! Turns the facts of a host into what will be done there, and what stands in the way.
+//!
+//! A host without Docker gets `docker.io` with apt. With dnf it gets `docker-ce`, `moby-engine` or `docker`. No repository is added.
+//! If dnf offers no Docker, the command stops. If it offers no restic, the command goes on, because only backups need restic.
 
 use std::fmt;
 use std::rc::Rc;

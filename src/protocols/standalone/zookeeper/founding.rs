@@ -13,6 +13,8 @@
 //! ensemble, and one that is added or replaced later needs no such file. Unlike in ZooKeeper, this guard also covers a
 //! standalone server. If an empty majority founds a new ensemble by accident, the old servers keep their data, serve no
 //! clients, and log `it belongs to another ensemble`.
+//!
+//! A server that waits for the file `initialize` says so in its log. It needs no restart when the file is created.
 
 use std::io;
 use std::time::Duration;

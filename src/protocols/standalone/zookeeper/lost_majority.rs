@@ -6,6 +6,8 @@
 //! The file `force-new-ensemble` has no effect while a participant with a newer log answers. If survivors or observers restart
 //! with files that list only them, the one with the newest log goes on, unless a majority of the old ensemble answers. Servers
 //! that were restored from one copy wait a minute for the server from which that copy was taken.
+//!
+//! A server that waits for `force-new-ensemble` needs no restart when the file is created.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -15,6 +15,9 @@
 //!
 //! The volume `x_data` of the project `shop` has the same full name as the volume `data` of `shop_x`, so the project
 //! that comes second is refused.
+//!
+//! The token can't build, because a build on a host can replace any image there. It can't change `x-backup`, because that key
+//! decides which backups are made and deleted. A host name that another project redirects is taken, like one that it serves.
 
 mod claims;
 mod forbidden;

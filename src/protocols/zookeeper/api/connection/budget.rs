@@ -2,6 +2,8 @@
 //!
 //! A connection reports its buffers in whole units, so small requests never take the lock. Above the limit, the
 //! connection with the largest buffers ends. Ending the one that grows would punish healthy clients for stuck ones.
+//!
+//! The client of a connection that is ended in this way keeps its session.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The words that list connections, sessions and watches.
+//!
+//! `cons` lists this server's connections, and `dump` lists all sessions with their ephemeral nodes. `wchs` counts this server's
+//! watches, `wchc` lists them by session, and `wchp` lists them by path.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;

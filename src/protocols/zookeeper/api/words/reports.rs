@@ -1,4 +1,7 @@
 //! The words that report figures and settings.
+//!
+//! `srvr` shows the role, latencies and counts, and `stat` adds the clients. `conf` shows the settings, `envi` the system, and
+//! `dirs` the size of the data on disk.
 
 use std::fmt::Display;
 use std::fs;

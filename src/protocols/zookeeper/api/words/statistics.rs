@@ -1,4 +1,6 @@
 //! Counts packets and latencies, for the server and for each connection.
+//!
+//! The word `srst` resets the statistics of the server, and `crst` resets those of its connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
