@@ -1,7 +1,8 @@
 //! Where a command prints: standard output and standard error, or the buffers of a test.
 //!
 //! Any line may have a name that somebody else has chosen, so control characters are escaped here, for all commands.
-//! Only data and the program's own colours are written to the streams directly.
+//! Only data and the program's own colours are written to the streams directly. Data includes the output of containers and
+//! builds, which stays as it is.
 
 use std::io::Write;
 

@@ -33,6 +33,8 @@ pub(super) enum Kv {
 
 /// Prints a value, or lists keys.
 ///
+/// At a terminal, control characters in a value are escaped. A file or a pipe gets the value unchanged.
+///
 /// With --format json, values are in base64, as in the HTTP API.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]

@@ -2,6 +2,10 @@
 //!
 //! Hosts don't acknowledge that they have followed the store, which would cost a write of each. Instead the
 //! copy's own kernel shows when no more connections arrive, and which of them wait for an answer.
+//!
+//! The host waits up to 10 s for the servers, and then up to 2 s for the other hosts, or up to 6 s if the servers were slow. A host
+//! that is slower than that can lose a request. If a request has followed the last answer within milliseconds, the kernel doesn't
+//! show whether the connection is idle, so that connection delays the stop by 2 s.
 
 use std::collections::BTreeMap;
 use std::io;

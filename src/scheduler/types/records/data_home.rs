@@ -10,7 +10,8 @@ use super::host::Host;
 const LISTED_MAX: usize = 10;
 
 /// The home host of a project with writable paths. `down` deletes none of them, so this record outlives the project,
-/// and the next `up` returns to the data through whichever server it comes.
+/// and the next `up` returns to the data through whichever server it comes. Any other project chooses its home host
+/// again at the first `up` after `down`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DataHome {
