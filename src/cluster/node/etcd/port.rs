@@ -4,6 +4,9 @@
 //!
 //! The port has its own TLS options, because otherwise every certificate for Consul's API would give access to etcd's keys. If
 //! a changed TLS file is damaged, the previous files stay in use, and the agent warns. Open connections are not checked again.
+//!
+//! A web page whose own name resolves to the server sends no `Origin` when it reads v2 keys. So `etcd.cors` can't stop it, but
+//! `etcd.host_whitelist` refuses such names. The log, like `status`, warns while other machines can read and write anonymously.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,6 +3,9 @@
 //! A peer remembers the time of the last handshake, and ignores all earlier ones. So a host whose clock has gone back
 //! can't begin a session, and if it is behind NAT, the other end can't either. A peer that is removed and added again
 //! forgets that time, and also an endpoint that no longer works.
+//!
+//! Each host therefore sets a link up again after nine rounds of silence, which is 18 s with up to 100 hosts. It does so sooner if
+//! only this host can begin the link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -13,6 +13,8 @@
 //! With up to 100 hosts, `status` reports a fault within half a minute, and each further hundred hosts add as much. When hosts take
 //! turns, a fault between only two of 200 hosts can go unnoticed for 200 s. If it blocks only one direction, the sender may be blamed
 //! for a few seconds.
+//!
+//! A small cluster has up to 16 hosts. In a larger one without encryption, each host probes one other host per second.
 
 use std::time::Duration;
 

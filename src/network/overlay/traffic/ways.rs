@@ -3,6 +3,10 @@
 //! Two hosts have a WireGuard link if one of them can connect to the other. Otherwise a server that has a link with
 //! both passes their packets on. WireGuard accepts an address from one peer only, so both hosts must choose the
 //! same server. They do, because the choice follows from the records alone.
+//!
+//! If that server is lost, they choose another one when its lease has ended. An outbound-only host opens its links itself and keeps
+//! them open, and the other hosts send both their packets and their gossip through these links. For logs, `exec`, images and files it
+//! connects to a server, as every host does. `make long NAME=anywhere` tests such hosts in network namespaces.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,4 +1,6 @@
 //! The records that follow from the projects and from the reports of the entry hosts (pure).
+//!
+//! An entry host pulls Caddy's image without a login, or gets it from a host that has it. Three hosts keep the image.
 
 use base::time::wall_seconds;
 use client::Raw;

@@ -6,6 +6,9 @@
 //!
 //! The limit for a small path is 1 MiB. A path that keeps changing while `up` reads it can't be sent, so its service runs on the
 //! home host. A global service gets a separate instance of a writable file on each host, which starts with the file's content.
+//!
+//! A large path never passes through the servers' Raft log. The home host and two other servers keep it in their data directories, so
+//! that the service can still start when the home host is lost. `up` says why a path can't be synced.
 
 use std::path::Path;
 

@@ -1,6 +1,8 @@
 //! Adds to the reports whether containers listen on the ports of their routes.
 //!
 //! The sockets are read, and no connection is made, so the program sees nothing of it.
+//!
+//! The host looks at least every 10 s. `ingress ls` and `status` report a replica that doesn't listen on the port of its route.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Lets containers read a file under SELinux.
+//!
+//! Synced files and secrets get this label automatically. A path that is mounted directly on the home host needs `:z`, as with Docker.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! The part of Caddy's configuration that handles a request whose route is found.
+//!
+//! Each request gets its own connection to a replica. If that connection can't be opened within 0.75 s, Caddy tries again for 8 s, and
+//! then answers with status 502.
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,9 @@
 //!
 //! Replicas that run at their CPU limit hide the real load. Their number is therefore at least doubled, and grows by at least
 //! four. For the same reason a target may be at most 85% of a limit: the load must be able to rise clearly above the target.
+//!
+//! A program is often busy while it starts, which must not cause more replicas. So in its first minute, a replica counts at most as
+//! much as the older ones.
 
 use std::time::Duration;
 

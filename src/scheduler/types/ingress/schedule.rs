@@ -6,6 +6,10 @@
 //! A certificate is renewed when the CA suggests, or else when a third of its lifetime is left. If the CA is busy or reports a
 //! rate limit, the next attempt follows its `Retry-After`. The shortest such pause doubles each time, from a second up to an
 //! hour. A rate limit without a time means a pause of three hours.
+//!
+//! A failed order is repeated after 15 s, 2 minutes and 10 minutes, then after 1, 2, 4 and 8 hours, and then daily. With any CA, one
+//! name is limited to 4 failures an hour and 4 certificates a week. With Let's Encrypt, the cluster is also limited to 250 orders in 3
+//! hours, and one domain to 45 new names a week.
 
 use std::collections::BTreeMap;
 

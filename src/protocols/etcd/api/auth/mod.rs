@@ -12,6 +12,8 @@
 //! - A new password ends a JSON Web Token for all requests. etcd still accepts the token for managing users.
 //!
 //! As in etcd up to 3.5.27, granting and renewing a lease need no user. A compaction needs a user, but no permission.
+//!
+//! One user or role may have 1 MiB, and all together 64 MiB. On each server, up to 1024 passwords may wait for their check.
 
 mod identity;
 mod jwt;

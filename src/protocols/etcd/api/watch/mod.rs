@@ -26,6 +26,8 @@
 //!   Meanwhile, a progress request is answered for each other watch of the stream, with that watch's id.
 //! - While a watch reads a long history, each header has the revision that the watch has reached. etcd puts the current
 //!   revision there, so a client that resumes from it loses events. The history may also be split into messages differently.
+//!
+//! Up to 16 MiB of events wait for one stream. Further ones are read from the history, so a slow client delays no other client.
 
 mod encode;
 mod hub;
