@@ -9,6 +9,8 @@ use cli_base::target::Target;
 use reqwest::{Method, Response};
 
 /// Follows the agent's log.
+///
+/// Each line names the module that wrote it, such as `portolan_dns::server`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Monitor {
     #[command(flatten)]

@@ -14,7 +14,8 @@ const KEY_BYTES: usize = 32;
 
 /// Checks configuration files.
 ///
-/// It reads files and directories as the agent would at its start.
+/// It reads files and directories as the agent would at its start. Definitions of services and checks must follow the rules
+/// of the HTTP API, which it checks too.
 #[derive(Debug, clap::Args)]
 pub(super) struct Validate {
     /// Format of all files, hcl or json; by default, each file's extension decides.

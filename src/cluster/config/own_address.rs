@@ -1,4 +1,6 @@
 //! Finds the address at which other hosts reach this one.
+//!
+//! The address on the interface with the default route is preferred. A host with several addresses and no default route needs `--bind`.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 

@@ -16,6 +16,9 @@
 //! it was the only one, its agents follow to the new cluster at once.
 //!
 //! Servers of the first release announce no id, and are accepted everywhere.
+//!
+//! `portolan members --detailed` shows the id in the tag `cluster`. When a host is refused, `portolan join` prints the reason, and
+//! `retry_join` logs it.
 
 use std::sync::Arc;
 use std::time::Duration;

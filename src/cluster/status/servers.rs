@@ -6,6 +6,8 @@
 //!
 //! The API and the metrics stop reporting a leader about three seconds after the quorum is lost. The leader logs each server that
 //! doesn't answer once a minute, and every attempt at the log level `debug`.
+//!
+//! A sync of 200 ms or more, and a round trip of 75 ms or more, are reported with their host, but are not warnings.
 
 use std::fmt;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! A client may change this node through `/v1/catalog/register` or `/v1/catalog/deregister`. The next comparison undoes that, so the
 //! answer to such a request has the header `X-Portolan-Warning`. The ids of services and checks are compared without regard to letter
 //! case.
+//!
+//! In a small cluster, the agent undoes such a change within about a minute.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;

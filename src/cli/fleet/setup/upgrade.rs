@@ -30,6 +30,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// Before and after each host, it waits until all hosts are alive, the upgraded hosts report the new version, all servers
 /// have caught up, and "status" has no more critical problems than at the start. It stops if a host's configuration is
 /// invalid. If a partly upgraded cluster has critical problems, it asks for confirmation even with --yes.
+/// With three or more servers, it also waits until the cluster can lose one of them.
 ///
 /// It logs in to a host as "node add" did on this machine. For other hosts, it tries the servers of the context, and then
 /// the host's cluster address with the context's user and port.

@@ -26,6 +26,9 @@
 //! - `labels`, `node-generic-resources`, `swarm-*`, `network-control-plane-mtu` and `network-diagnostic-port` concern only Docker
 //!   Swarm.
 //! - The options for the daemon's log, metrics, pid file and containerd concern only the Engine's own process.
+//!
+//! The defaults `enable_icc=false`, `enable_ipv4=false` and `enable_ipv6=true` for bridges don't apply to overlay networks. `status` names
+//! each network that doesn't set the option itself. It also names a host with Engine 29.0.0 to 29.0.2.
 
 use std::time::SystemTime;
 

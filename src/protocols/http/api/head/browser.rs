@@ -4,6 +4,10 @@
 //! own origin. The site can also let its own name resolve to 127.0.0.1 (DNS rebinding), which makes
 //! the API its own origin. So a browser that connects to a loopback address must use a name that no
 //! stranger controls. Other clients send none of the headers that matter here.
+//!
+//! The accepted names are IP addresses, `localhost`, the node's name, and those in `http_config.allowed_hosts`. The headers `Origin` and
+//! `Sec-Fetch-Site` show where a write comes from. `Access-Control-Allow-Origin` in `http_config.response_headers` allows writes from
+//! one other origin, or with `*` from all.
 
 use std::net::IpAddr;
 
