@@ -5,6 +5,8 @@
 //! datacenter again.
 //!
 //! A link from `join --wan` proves the gossip key or the certificate again for each connection.
+//!
+//! A datacenter that has lost all its data has a new key, so its name must be unlinked before it is invited again.
 
 use std::collections::BTreeMap;
 

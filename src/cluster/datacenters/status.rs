@@ -3,6 +3,10 @@
 //! Unlike in Consul, `members --wan` shows a dead datacenter as failed after about 4 s instead of 40 s, and
 //! `force-leave NODE.DATACENTER` marks a failed server as left. Datacenters are sorted by their measured round trip, in
 //! steps of 5 ms, and then by name.
+//!
+//! `members --wan`, `rtt --wan`, `catalog datacenters`, `translate_wan_addrs` and `serf_wan_allowed_cidrs` apply both to invited and
+//! to joined datacenters. Consul forgets a failed datacenter after 72 hours. Its version 1.8 fails on
+//! `force-leave NODE.DATACENTER`, and ignores `?dc=` in `catalog/register`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

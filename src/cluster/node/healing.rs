@@ -1,4 +1,7 @@
 //! What a server's process adds to the healing of its replica. `agent`, `etcd` and `zookeeper` share it.
+//!
+//! The log says `found damage`, and then `healed the damage`. In a secure cluster, a host that has lost its whole data directory has
+//! also lost its identity. It waits and creates no cluster, even if it was the first server.
 
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;

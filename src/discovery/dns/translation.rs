@@ -5,6 +5,8 @@
 //!
 //! An address that is tagged for a family, such as `wan_ipv4`, takes precedence over `wan`. Each WAN address
 //! that is missing is replaced by its counterpart in the LAN. Source: Consul 1.8.7.
+//!
+//! A service's port comes only from `wan`. Its `wan_ipv4` defaults to its own address, so its definition must set both tags.
 
 use std::sync::Arc;
 

@@ -2,6 +2,8 @@
 //!
 //! A server carries out the failover, because no agent learns the token of a query. The order of fields is the
 //! wire format.
+//!
+//! `Near` doesn't sort the instances of another datacenter, because nodes of different datacenters have no known distance.
 
 use std::sync::Arc;
 

@@ -8,6 +8,8 @@
 //! that were restored from one copy wait a minute for the server from which that copy was taken.
 //!
 //! A server that waits for `force-new-ensemble` needs no restart when the file is created.
+//!
+//! A copy of the directories whose `zoo.cfg` has no address of the original ensemble never contacts that ensemble.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
