@@ -6,7 +6,7 @@
 //!
 //! A start finds most losses (`healing`). But a whole disk that was set back, as after the restore of a machine from
 //! an image, looks sound. So each heartbeat names the last entry that the follower has acknowledged, and after a
-//! start, the node waits a moment for that heartbeat before it votes (`voter`). Nobody can notice that loss
+//! start, the node waits about a second for that heartbeat before it votes (`voter`). Nobody can notice that loss
 //! if the leader is gone by then. Should a committed entry be lost that way, a node that has applied it stops
 //! ([`contradicts`]), because its state would differ from that of the others for ever.
 

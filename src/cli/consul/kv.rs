@@ -225,16 +225,12 @@ impl Get {
 fn resembled_flag(value: &str) -> Option<&str> {
     let flag = value.split('=').next()?;
     let name = flag.strip_prefix('-')?;
-    let resembles = match name.strip_prefix('-') {
-        Some(long) => {
-            long.starts_with(|sign: char| sign.is_ascii_lowercase())
-                && long.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == '-')
-        }
-        None => {
-            let put = <Put as clap::Args>::augment_args(clap::Command::new("put"));
-            matches!(name, "h" | "help")
-                || put.get_arguments().any(|arg| arg.get_long() == Some(name))
-        }
+    let resembles = if let Some(long) = name.strip_prefix('-') {
+        long.starts_with(|sign: char| sign.is_ascii_lowercase())
+            && long.chars().all(|sign| sign.is_ascii_alphanumeric() || sign == '-')
+    } else {
+        let put = <Put as clap::Args>::augment_args(clap::Command::new("put"));
+        matches!(name, "h" | "help") || put.get_arguments().any(|arg| arg.get_long() == Some(name))
     };
     resembles.then_some(flag)
 }
