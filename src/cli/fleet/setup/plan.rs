@@ -107,7 +107,7 @@ impl Plan {
             ),
             "x86_64" | "aarch64" => {}
             _ => {
-                self.refuse("there are packages only for the CPU architectures x86_64 and aarch64")
+                self.refuse("there are packages only for the CPU architectures x86_64 and aarch64");
             }
         }
         if is_older(facts.get("glibc"), GLIBC_MIN) {
