@@ -38,7 +38,7 @@ fn backup_json(saved: &Saved, service: &str) -> Value {
         "PauseMillis": saved.paused_millis,
         "Host": saved.place.owner.name,
         "Place": place(saved),
-        "Warning": saved.warning().map(|why| why.clone()),
+        "Warning": saved.warning(),
     })
 }
 
