@@ -139,6 +139,20 @@ async fn a_value_that_looks_like_a_flag_is_stored() {
 }
 
 #[tokio::test]
+async fn a_stored_flag_gets_a_warning_without_its_value() {
+    if is_consul() {
+        return;
+    }
+    let agent = Agent::dev_with(&[]).await;
+    let (code, text) = agent.command(&["kv", "put", "key", "--token=hunter2"]).await;
+    assert!(code == 0 && text.contains("Warning: --token is stored"), "{text}");
+    assert!(!text.contains("hunter2"), "{text}");
+
+    let (_, text) = agent.command(&["kv", "put", "key", "-5"]).await;
+    assert!(!text.contains("Warning"), "{text}");
+}
+
+#[tokio::test]
 async fn a_switch_takes_the_value_that_its_help_shows() {
     if is_consul() {
         return;
