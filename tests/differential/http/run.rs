@@ -23,6 +23,10 @@ use super::other_protocols::{command_reply, dns_reply};
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
 /// How long the agents may take to register themselves.
 const START_LIMIT: Duration = Duration::from_secs(30);
+/// The ids of the agent that gets the requests, and of its server. Consul looks an unknown node name up as the
+/// prefix of an id, so a random id would sometimes match a name such as `e2`. No row has a name that begins with `00`.
+const AGENT_ID: &str = r#"node_id = "00a1b2c3-0d4e-4f56-8a79-0123456789ab""#;
+const SERVER_ID: &str = r#"node_id = "00b2c3d4-0e5f-4a67-9b8a-123456789abc""#;
 
 /// One of the two programs: its agent, a client for it, and the values that rows saved from its
 /// responses.
@@ -253,11 +257,11 @@ async fn client_agent_with_server(program: &Path, settings: &[&str]) -> (Agent, 
     let settings: Vec<&str> = settings.iter().copied().chain([quick]).collect();
     let at = free_address();
     let role = Role::Server { expect: 1, join: Vec::new() };
-    let server = Agent::new("s1", at, &role, &settings);
+    let server = Agent::new("s1", at, &role, &[&settings[..], &[SERVER_ID]].concat());
     let mut server = server.with_program(program.to_owned());
     server.start();
     let role = Role::Client { join: vec![at] };
-    let agent = Agent::new("n1", free_address(), &role, &settings);
+    let agent = Agent::new("n1", free_address(), &role, &[&settings[..], &[AGENT_ID]].concat());
     let mut agent = agent.with_program(program.to_owned());
     agent.start();
     agent.wait_until_ready().await;
@@ -267,7 +271,7 @@ async fn client_agent_with_server(program: &Path, settings: &[&str]) -> (Agent, 
 impl Side {
     async fn start(target: Target, program: PathBuf, settings: &[&str]) -> Self {
         let (agent, server) = match target {
-            Target::Server => (Agent::dev_of(program, settings).await, None),
+            Target::Server => (Agent::dev_of(program, &[settings, &[AGENT_ID]].concat()).await, None),
             Target::Agent => {
                 let (agent, server) = client_agent_with_server(&program, settings).await;
                 (agent, Some(server))
