@@ -9,11 +9,10 @@
 //! | `agent` | the loop: assignments in, steps to the Engine, reports and samples out |
 //! | `runtime` | the [`Runtime`], which is all that the loop needs of an Engine |
 //! | `docker`, `simulated` | its two implementations |
+//! | `standby` | keeps a project's data on a second host, and fences the project |
 //! | `candidates` | which containers may be primaries |
-//! | `files` | keeps the files of projects, and the copies that containers mount |
-//! | `saved_logs` | keeps the end of the logs of removed containers |
 //! | [`ingress`] | the proxy of an entry host |
-//! | [`volumes`] | packs and unpacks the data of volumes |
+//! | [`volumes`] | packs and unpacks the data of volumes; it is part of [`host_data`], like files and saved logs |
 //!
 //! Start reading at `agent`.
 //!
@@ -25,18 +24,18 @@
 mod agent;
 mod candidates;
 mod docker;
-mod files;
 pub mod ingress;
 mod runtime;
-mod saved_logs;
 #[cfg(any(test, feature = "sim"))]
 pub mod simulated;
+mod standby;
 mod store;
-pub mod volumes;
 
 pub use agent::HostAgent;
 pub use candidates::Candidates;
 pub use docker::{Docker, DockerOptions, StorePorts, StoreUser, connect_to_port};
-pub use files::FileKeeper;
+pub use host_data::files::FileKeeper;
+pub use host_data::saved_logs::LogKeeper;
+pub use host_data::volumes;
 pub use runtime::{Container, Containers, Creation, Inventory, Runtime, RuntimeError};
-pub use saved_logs::LogKeeper;
+pub use standby::Standbys;

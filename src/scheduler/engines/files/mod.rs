@@ -2,7 +2,7 @@
 //!
 //! A [`Tree`] describes a file or a folder by the hashes of its content, and a [`Scanner`] makes one from a path. The
 //! sender offers a tree, and the receiver asks only for what it lacks. A host has no open port, so a server or the
-//! command line opens a stream to both ends and connects them ([`Remote`]). `host::files` is the receiver.
+//! command line opens a stream to both ends and connects them ([`Remote`]). `host_data::files` is the receiver.
 //!
 //! Start reading at `wire`, which has the protocol.
 

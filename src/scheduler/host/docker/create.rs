@@ -11,6 +11,7 @@ use bollard::query_parameters::CreateContainerOptions;
 use engines::found;
 use fleet_types::template::{Endpoint, NamedVolume, Template};
 use fleet_types::{Placeholders, labels};
+use host_data::volumes::{Gate, Seeds};
 use tokio::time::sleep;
 
 use super::engine::{Engine, Result, ask, failure, is_conflict};
@@ -19,7 +20,6 @@ use super::request::Findings;
 use super::runtime::Docker;
 use super::{bindings, request};
 use crate::runtime::{Creation, RuntimeError};
-use crate::volumes::{Gate, Seeds};
 
 /// How long a new network of the cluster may take to appear in the Engine.
 const NETWORK_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -86,7 +86,8 @@ impl Docker {
         let folders = self.folders_of([project, instance, incarnation]);
         findings.sources = self.sources(&folders, project, template);
         // A changed original stays in use even if the new template comes from another machine.
-        for file in written.iter().filter(|file| crate::files::differs(&file.path, &file.hash)) {
+        for file in written.iter().filter(|file| host_data::files::differs(&file.path, &file.hash))
+        {
             let all = template.deliveries.iter().zip(&mut findings.sources);
             for (_, source) in all.filter(|(delivery, _)| delivery.name == file.name) {
                 source.clone_from(&file.path);

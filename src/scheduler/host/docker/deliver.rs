@@ -9,15 +9,15 @@ use base::time;
 use bollard::models::MountPoint;
 use engines::files::delivery_key;
 use fleet_types::template::{Delivery, DeliveryKind, Template};
+use host_data::files::{
+    FileKeeper, Readiness, deliver, is_sent, note_covered, remap_owners, write_private,
+};
 use tokio::time::sleep;
 
 use super::engine::Result;
 use super::files::Folders;
 use super::request;
 use super::runtime::Docker;
-use crate::files::{
-    FileKeeper, Readiness, deliver, is_sent, note_covered, remap_owners, write_private,
-};
 use crate::runtime::RuntimeError;
 
 /// How long a new container waits for the latest state of an original, before it gets what was deployed. A leader of
@@ -158,10 +158,10 @@ impl Docker {
 /// Labels a copy for SELinux. The mount of a secret can't have Docker's option `z` instead: after a reboot, the Engine
 /// would put an empty folder in the secret's place, and start the container.
 fn label_copy(root: &Path, delivery: &Delivery) -> io::Result<()> {
-    crate::files::share_with_containers(root)?;
+    host_data::files::share_with_containers(root)?;
     for entry in delivery.entries.iter().filter(|_| delivery.kind == DeliveryKind::Secret) {
         if !entry.path.is_empty() {
-            crate::files::share_with_containers(&root.join(&entry.path))?;
+            host_data::files::share_with_containers(&root.join(&entry.path))?;
         }
     }
     Ok(())

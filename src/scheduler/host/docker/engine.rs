@@ -10,11 +10,11 @@ use bollard::models::{ContainerInspectResponse, ContainerSummary, SystemInfo};
 use bollard::query_parameters::ListContainersOptions;
 use engines::found;
 use fleet_types::{Platform, Resources};
+use host_data::volumes::{remapped_root, remaps_users};
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::runtime::RuntimeError;
-use crate::volumes::{remapped_root, remaps_users};
 
 pub(super) type Result<T = ()> = std::result::Result<T, RuntimeError>;
 

@@ -17,9 +17,9 @@ use std::{fs, io};
 
 use engines::files::folder_name;
 use fleet_types::template::{Delivery, DeliveryKind};
+use host_data::files::{READ_ONLY, WRITABLE, differs, remove_all};
 
 use super::observe::WritableFile;
-use crate::files::{READ_ONLY, WRITABLE, differs, remove_all};
 
 /// The folders of one container.
 #[derive(Clone, Debug)]
@@ -126,7 +126,7 @@ mod tests {
     use fleet_types::template::{Content, Entry};
 
     use super::*;
-    use crate::files::deliver;
+    use host_data::files::deliver;
 
     fn writable(text: &str) -> Delivery {
         let entries = vec![Entry {

@@ -7,6 +7,7 @@ use bollard::models::{ContainerInspectResponse, ContainerSummaryStateEnum as Sta
 use bollard::query_parameters::ListVolumesOptions;
 use fleet_types::{Port, labels};
 use futures::stream::{self, StreamExt, TryStreamExt};
+use host_data::saved_logs::LogKeeper;
 
 use super::engine::{Engine, Result, ask};
 use super::observe;
@@ -14,7 +15,6 @@ use super::observe::is_anonymous;
 use super::runtime::Docker;
 use super::watch::INSPECTIONS_MAX;
 use crate::runtime::Inventory;
-use crate::saved_logs::LogKeeper;
 
 impl Docker {
     pub(super) fn is_cut_off(&self) -> bool {

@@ -17,6 +17,8 @@ use fleet_types::images::KeptImages;
 use fleet_types::template::{Credentials, Template};
 use fleet_types::{Sample, labels};
 use futures::StreamExt as _;
+use host_data::files::FileKeeper;
+use host_data::saved_logs::LogKeeper;
 use overlay::Overlay;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -31,11 +33,9 @@ use super::sweep::Sweeper;
 use super::watch::Cache;
 use super::{hooks, observe, pre_start};
 use crate::Candidates;
-use crate::files::FileKeeper;
 use crate::runtime::{
     Container, Containers, Creation, Inventory, Runtime, RuntimeError, by_project,
 };
-use crate::saved_logs::LogKeeper;
 
 /// How long the hooks of `post_start` may take together.
 const POST_START_MAX: Duration = Duration::from_mins(5);
@@ -199,7 +199,7 @@ impl Docker {
             let began = Some(time::wall_seconds());
             self.cache.lock().exit_signs.entry(id.clone()).or_default().stop_began = began;
         }
-        crate::volumes::end_pause(self.options.files.root(), id);
+        host_data::volumes::end_pause(self.options.files.root(), id);
         let _absence = Box::pin(self.leave(&whole, grace)).await;
         let mut hook = Ok(());
         if observed.report.phase == fleet_types::Phase::Running

@@ -9,12 +9,12 @@ use bollard::query_parameters::LogsOptions;
 use fleet_types::labels;
 use fleet_types::saved_logs::SavedLog;
 use futures::TryStreamExt as _;
+use host_data::saved_logs::{LINES_MAX, Tail};
 use tokio::time::timeout;
 
 use super::engine::Engine;
 use super::observe::{self, label};
 use super::runtime::Docker;
-use crate::saved_logs::{LINES_MAX, Tail};
 
 /// How long a removal waits for the Engine's log, and then for the disk.
 const READ_MAX: Duration = Duration::from_secs(3);

@@ -16,6 +16,7 @@ use engines::found;
 use fleet_types::{Phase, labels};
 use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use host_data::volumes::Sizes;
 use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
 
@@ -30,7 +31,6 @@ use super::runtime::Docker;
 use super::serving::Serving;
 use super::usage::Usage;
 use crate::runtime::{Container, Inventory, RuntimeError};
-use crate::volumes::Sizes;
 
 /// The pause between two looks at what has no events: files, the host's load, and the time.
 const TICK: Duration = Duration::from_secs(3);

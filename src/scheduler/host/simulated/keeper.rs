@@ -1,6 +1,6 @@
 //! Answers the leader's requests for the volumes of a simulated host.
 //!
-//! The real [`Keeper`](crate::volumes::Keeper) needs threads and a file system. This one speaks the same
+//! The real [`Keeper`](host_data::volumes::Keeper) needs threads and a file system. This one speaks the same
 //! protocol and makes the same checks, but its archive is one message. Each of its steps is a call to the
 //! Engine, so a fault can come between any two.
 

@@ -26,8 +26,9 @@ use super::receive::receive;
 use super::store::{Store, names};
 
 /// The folders with the copies of each container, and with the writable files of earlier releases.
-pub(crate) const READ_ONLY: &str = "delivered-read-only";
-pub(crate) const WRITABLE: &str = "delivered-writable";
+pub const READ_ONLY: &str = "delivered-read-only";
+/// The folder for the copies that containers may write to.
+pub const WRITABLE: &str = "delivered-writable";
 const TREES: &str = "delivered-trees";
 /// How long a sender may be silent in the middle of a tree. Other transfers of the project wait meanwhile.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
@@ -62,7 +63,7 @@ struct Project {
 
 /// What a host has of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Readiness {
+pub enum Readiness {
     /// Something is missing, and a transfer of the project is under way.
     Arriving,
     /// It lacks the files.
@@ -79,12 +80,13 @@ impl FileKeeper {
         Self(Arc::new(Inner { root, ..Inner::default() }))
     }
 
-    pub(crate) fn root(&self) -> &Path {
+    /// The folder below which all files are kept.
+    pub fn root(&self) -> &Path {
         &self.0.root
     }
 
     /// What the host's record says of its files.
-    pub(crate) fn inventory(&self) -> HostFiles {
+    pub fn inventory(&self) -> HostFiles {
         let list = |name| names(&self.root().join(name)).unwrap_or_default();
         HostFiles { projects: list(TREES), writable: list(WRITABLE), ..HostFiles::default() }
     }
@@ -102,7 +104,8 @@ impl FileKeeper {
         }))
     }
 
-    pub(crate) fn readiness(&self, project: &str, delivery: &Delivery, key: &str) -> Readiness {
+    /// What this host has of the delivery with this key.
+    pub fn readiness(&self, project: &str, delivery: &Delivery, key: &str) -> Readiness {
         let Ok(project) = self.project(project) else { return Readiness::Absent };
         let is_deployed = delivery.tree.as_ref().is_none_or(|id| project.store.has(id));
         let latest = project.store.latest(key).ok().flatten();
@@ -119,12 +122,11 @@ impl FileKeeper {
 
     /// Makes `path` the latest state of a read-only delivery that this host has. Returns false if the store has
     /// nothing for it.
-    pub(crate) fn provide(
-        &self,
-        project: &str,
-        delivery: &Delivery,
-        path: &Path,
-    ) -> io::Result<bool> {
+    ///
+    /// # Errors
+    ///
+    /// If the files are missing, or can't be copied.
+    pub fn provide(&self, project: &str, delivery: &Delivery, path: &Path) -> io::Result<bool> {
         let project = self.project(project)?;
         let _copying = project.copying.lock();
         let latest = project.store.latest(&delivery_key(delivery))?.filter(|id| !id.is_empty());
@@ -148,7 +150,7 @@ impl FileKeeper {
     }
 
     /// Where the writable copy at `path` is kept, if its content was brought to the home host.
-    pub(crate) fn brought_home(&self, path: &Path) -> Option<PathBuf> {
+    pub fn brought_home(&self, path: &Path) -> Option<PathBuf> {
         Some(data::aside(self.root(), path.parent()?)).filter(|folder| folder.exists())
     }
 

@@ -15,4 +15,4 @@ mod keeper;
 mod tail;
 
 pub use keeper::LogKeeper;
-pub(crate) use tail::{LINES_MAX, Tail};
+pub use tail::{LINES_MAX, Tail};

@@ -6,14 +6,15 @@ use engines::logs::split_log_time;
 use fleet_types::saved_logs::SavedLine;
 
 /// The number of lines that the Engine is asked for.
-pub(crate) const LINES_MAX: usize = 5000;
+pub const LINES_MAX: usize = 5000;
 /// Maximum size of the encoded lines of one container, in bytes. They have to fit into one answer.
 const BYTES_MAX: usize = 512 << 10;
 /// A longer line is cut, in bytes.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
+/// The last lines of a log, collected from the parts of its stream.
 #[derive(Default)]
-pub(crate) struct Tail {
+pub struct Tail {
     /// Each [`SavedLine`] as JSON, with a line break.
     lines: VecDeque<String>,
     bytes: usize,
@@ -25,7 +26,7 @@ pub(crate) struct Tail {
 
 impl Tail {
     /// Adds a part. A long line comes in several parts, and a terminal sends several lines in one.
-    pub(crate) fn add(&mut self, part: &[u8], is_error: bool) {
+    pub fn add(&mut self, part: &[u8], is_error: bool) {
         for piece in part.split_inclusive(|byte| *byte == b'\n') {
             let (time, text) = split_log_time(piece);
             self.at = time.and_then(|time| time.as_nanosecond().try_into().ok()).unwrap_or(self.at);

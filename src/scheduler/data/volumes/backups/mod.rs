@@ -23,7 +23,7 @@ mod trial;
 mod worker;
 mod working_copy;
 
-pub(crate) use freeze::end_pause;
+pub use freeze::end_pause;
 pub use gate::Gate;
-pub(crate) use restore::Seeds;
+pub use restore::Seeds;
 pub use worker::Backups;

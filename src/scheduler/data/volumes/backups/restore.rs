@@ -32,23 +32,32 @@ const PARTIAL: &str = "partial";
 const RESTORED: &str = ".portolan-restored";
 
 /// The restored anonymous volumes of a service that has no container on this host yet. Its first one takes them.
-pub(crate) struct Seeds(PathBuf);
+pub struct Seeds(PathBuf);
 
 impl Seeds {
     /// `files` is the folder with the files of projects.
-    pub(crate) fn of(files: &Path, project: &str, service: &str) -> Self {
+    pub fn of(files: &Path, project: &str, service: &str) -> Self {
         Self(files.join("restored").join(hash(format!("{project}/{service}").as_bytes())))
     }
 
     /// The names of the volumes, by their paths in the container.
-    pub(crate) fn read(&self) -> io::Result<BTreeMap<String, String>> {
+    ///
+    /// # Errors
+    ///
+    /// If the record can't be read.
+    pub fn read(&self) -> io::Result<BTreeMap<String, String>> {
         Ok(present(fs::read(&self.0))?
             .map(|text| serde_json::from_slice(&text))
             .transpose()?
             .unwrap_or_default())
     }
 
-    pub(crate) fn remove(&self) -> io::Result<()> {
+    /// Deletes the record, once the volumes have their data.
+    ///
+    /// # Errors
+    ///
+    /// If the file system fails.
+    pub fn remove(&self) -> io::Result<()> {
         remove_all(&self.0)
     }
 

@@ -35,7 +35,7 @@ pub struct Gate(PathBuf);
 
 impl Gate {
     /// `files` is the folder with the files of projects.
-    pub(crate) fn of(files: &Path) -> Self {
+    pub fn of(files: &Path) -> Self {
         Self::in_folder(&files.with_file_name(""))
     }
 
@@ -98,7 +98,11 @@ impl Gate {
     }
 
     /// Creates a container, with the gate if it needs one.
-    pub(crate) async fn create_container(
+    ///
+    /// # Errors
+    ///
+    /// If the Engine doesn't create the container.
+    pub async fn create_container(
         &self,
         engine: &Docker,
         options: CreateContainerOptions,

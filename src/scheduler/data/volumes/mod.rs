@@ -13,8 +13,7 @@ mod shelf;
 mod sizes;
 mod verify;
 
-pub use backups::{Backups, Gate};
-pub(crate) use backups::{Seeds, end_pause};
+pub use backups::{Backups, Gate, Seeds, end_pause};
 pub use keeper::Keeper;
-pub(crate) use shelf::{remapped_root, remaps_users};
-pub(crate) use sizes::Sizes;
+pub use shelf::{remapped_root, remaps_users};
+pub use sizes::Sizes;

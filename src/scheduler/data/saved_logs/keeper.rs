@@ -22,7 +22,6 @@ use tokio::time::{sleep, timeout};
 
 use super::folder::{Folder, read};
 use super::tail::Tail;
-use crate::store;
 
 /// How long the creation or the removal of a container waits for the store.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
@@ -99,16 +98,16 @@ impl LogKeeper {
     }
 
     fn projects(&self) -> Collection<KeptImages> {
-        store::records(&self.0.client, keys::IMAGES)
+        Collection::new(&self.0.client, &keys::full(keys::IMAGES))
     }
 
     /// The log ids of the projects of which this host has logs.
-    pub(crate) fn inventory(&self) -> BTreeSet<String> {
+    pub fn inventory(&self) -> BTreeSet<String> {
         self.0.folder.log_ids()
     }
 
     /// The log id that a project has now, or `fallback` if the store doesn't answer in time.
-    pub(crate) async fn log_id(&self, project: &str, fallback: Option<&str>) -> Option<String> {
+    pub async fn log_id(&self, project: &str, fallback: Option<&str>) -> Option<String> {
         let projects = self.projects();
         match timeout(LOOKUP_MAX, Box::pin(projects.get(project))).await {
             Ok(Ok(stored)) => stored?.value.log_id,
@@ -117,7 +116,11 @@ impl LogKeeper {
     }
 
     /// Stores the log of a container, unless it is empty.
-    pub(crate) async fn save(
+    ///
+    /// # Errors
+    ///
+    /// If the log can't be written.
+    pub async fn save(
         &self,
         log_id: String,
         service: String,

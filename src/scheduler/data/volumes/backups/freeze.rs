@@ -118,7 +118,7 @@ pub(super) fn thaw_all(files: &Path) {
 }
 
 /// Lets a container go on, so that it can get the signal to stop. Its backup then fails.
-pub(crate) fn end_pause(files: &Path, container: &str) {
+pub fn end_pause(files: &Path, container: &str) {
     let all = lists(files).flat_map(|(_, freezers)| freezers);
     all.filter(|freezer| freezer.to_string_lossy().contains(container))
         .for_each(|freezer| thaw(&freezer));

@@ -16,7 +16,11 @@ const COMPARED_BYTES_MAX: u64 = 4 << 20;
 const DELIVERED: &str = "delivered";
 
 /// Replaces a file that only the agent reads.
-pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If the file system fails.
+pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let content = Content::File(bytes.to_vec());
     write_tree(path, &[Entry { path: String::new(), mode: 0o600, uid, gid, content }])
@@ -24,7 +28,11 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Writes a delivery to `path` if it is not there. If `updates`, a writable file that no container has
 /// changed gets the delivery's content; the container that it replaces must have stopped by then.
-pub(crate) fn deliver(path: &Path, delivery: &Delivery, updates: bool) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If the delivery is invalid, or the file system fails.
+pub fn deliver(path: &Path, delivery: &Delivery, updates: bool) -> io::Result<()> {
     let exists = path.try_exists()?;
     if delivery.kind != DeliveryKind::Writable {
         return if exists { Ok(()) } else { write_tree(path, &delivery.entries) };
@@ -107,7 +115,7 @@ fn hash_of_file(path: &Path) -> io::Result<String> {
 }
 
 /// Whether a file has neither this hash nor that of what was delivered. In doubt it differs.
-pub(crate) fn differs(path: &Path, expected: &str) -> bool {
+pub fn differs(path: &Path, expected: &str) -> bool {
     match hash_of_file(path) {
         Ok(found) if found == expected => false,
         Ok(found) => {
@@ -120,7 +128,7 @@ pub(crate) fn differs(path: &Path, expected: &str) -> bool {
 
 /// Gives a secret or a config the owners that the container shall see. The copy of a mounted path keeps those of
 /// its original, and so does a file whose owner is in a range already.
-pub(crate) fn remap_owners(delivery: &mut Delivery, (uid, gid): (u32, u32)) {
+pub fn remap_owners(delivery: &mut Delivery, (uid, gid): (u32, u32)) {
     if is_sent(delivery) || delivery.kind == DeliveryKind::Writable {
         return;
     }
@@ -132,7 +140,7 @@ pub(crate) fn remap_owners(delivery: &mut Delivery, (uid, gid): (u32, u32)) {
 }
 
 /// Whether other hosts may send this delivery, or a later state of it.
-pub(crate) fn is_sent(delivery: &Delivery) -> bool {
+pub fn is_sent(delivery: &Delivery) -> bool {
     delivery.kind == DeliveryKind::ReadOnly
         && (delivery.tree.is_some() || delivery.original.is_some())
 }

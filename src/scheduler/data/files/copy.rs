@@ -205,7 +205,11 @@ impl Writer<'_> {
 }
 
 /// Remembers the paths in a copy over which its container has other mounts.
-pub(crate) fn note_covered(copy: &Path, paths: &BTreeSet<String>) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If the file system fails.
+pub fn note_covered(copy: &Path, paths: &BTreeSet<String>) -> io::Result<()> {
     store::write(&beside(copy, "covered"), &serde_json::to_string(paths)?)
 }
 
@@ -252,7 +256,11 @@ pub(super) fn hash_of_file(path: &Path) -> io::Result<String> {
 }
 
 /// Removes a file, a link, or a folder with its content. One that is missing is no error.
-pub(crate) fn remove_all(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If the file system fails.
+pub fn remove_all(path: &Path) -> io::Result<()> {
     match present(fs::symlink_metadata(path))? {
         Some(found) if found.is_dir() => fs::remove_dir_all(path),
         Some(_) => fs::remove_file(path),

@@ -256,12 +256,12 @@ impl Shelf {
 }
 
 /// Whether the Engine runs with `userns-remap`.
-pub(crate) fn remaps_users(info: &bollard::models::SystemInfo) -> bool {
+pub fn remaps_users(info: &bollard::models::SystemInfo) -> bool {
     info.security_options.iter().flatten().any(|option| option == "name=userns")
 }
 
 /// Such an Engine keeps its data in a folder with the name `UID.GID`.
-pub(crate) fn remapped_root(info: &bollard::models::SystemInfo) -> Option<(u32, u32)> {
+pub fn remapped_root(info: &bollard::models::SystemInfo) -> Option<(u32, u32)> {
     let (uid, gid) = info.docker_root_dir.as_ref()?.rsplit('/').next()?.split_once('.')?;
     uid.parse().ok().zip(gid.parse().ok())
 }

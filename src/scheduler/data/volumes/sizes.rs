@@ -15,8 +15,9 @@ use super::archive::measure;
 const PAUSE_MIN: Duration = Duration::from_mins(1);
 const PAUSE_MAX: Duration = Duration::from_hours(6);
 
+/// Measures the sizes of volumes in the background.
 #[derive(Debug, Default)]
-pub(crate) struct Sizes {
+pub struct Sizes {
     known: BTreeMap<String, u64>,
     /// For each volume: when it is measured next, and the pause after that.
     due: BTreeMap<String, (Instant, Duration)>,
@@ -25,11 +26,7 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     /// Returns the known bytes of these volumes in the Engine's folder `root`, without waiting for a measurement.
-    pub(crate) fn of<T>(
-        &mut self,
-        root: &Path,
-        volumes: &BTreeMap<String, T>,
-    ) -> BTreeMap<String, u64> {
+    pub fn of<T>(&mut self, root: &Path, volumes: &BTreeMap<String, T>) -> BTreeMap<String, u64> {
         if let Some(thread) = self.measuring.take_if(|thread| thread.is_finished()) {
             self.known.extend(thread.join().unwrap_or_default());
         }

@@ -29,9 +29,10 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use copy::{beside, note_covered, present, remove_all};
-pub(crate) use delivery::{deliver, differs, is_sent, remap_owners, write_private};
-pub use keeper::FileKeeper;
-pub(crate) use keeper::{READ_ONLY, Readiness, WRITABLE, below};
-pub(crate) use label::share_with_containers;
+pub(crate) use copy::{beside, present};
+pub use copy::{note_covered, remove_all};
+pub use delivery::{deliver, differs, is_sent, remap_owners, write_private};
+pub(crate) use keeper::below;
+pub use keeper::{FileKeeper, READ_ONLY, Readiness, WRITABLE};
+pub use label::share_with_containers;
 pub(crate) use store::{names, write};

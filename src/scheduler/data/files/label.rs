@@ -13,7 +13,11 @@ const SHARED: &[u8] = b"system_u:object_r:container_file_t:s0";
 
 /// Gives a file or a folder the label that all containers may read. Later files in a folder inherit it. Without SELinux,
 /// the label is only stored.
-pub(crate) fn share_with_containers(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+///
+/// If the file system fails.
+pub fn share_with_containers(path: &Path) -> io::Result<()> {
     match lsetxattr(path, "security.selinux", SHARED, XattrFlags::empty()) {
         Err(Errno::OPNOTSUPP) => Ok(()),
         result => Ok(result?),
