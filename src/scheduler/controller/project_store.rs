@@ -172,7 +172,7 @@ mod tests {
             project
                 .services
                 .insert("agent".to_owned(), Service { uses_store, ..Service::default() });
-            project.volumes.insert("data".to_owned(), Volume { is_external, is_remote: false });
+            project.volumes.insert("data".to_owned(), Volume { is_external, ..Volume::default() });
             let mut state = State::default();
             let host = Host { volumes: [(on_host.to_owned(), None)].into(), ..Host::default() };
             state.hosts.insert("h1".to_owned(), host);

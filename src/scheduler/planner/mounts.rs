@@ -42,6 +42,15 @@ pub fn mounted_paths(template: &Template) -> impl Iterator<Item = (&str, bool)> 
     all.filter(move |(path, _)| path.starts_with('/') && is_data(path))
 }
 
+/// The names of the volumes that a container may write to, and the sources of such bind mounts.
+pub(crate) fn written_sources(template: &Template) -> impl Iterator<Item = &str> {
+    let long = template.request.get("HostConfig").and_then(|host| host.get("Mounts")?.as_array());
+    let volumes = long.into_iter().flatten().filter(|mount| mount["Type"] == "volume");
+    let volumes = volumes.filter(|mount| mount["ReadOnly"] != true);
+    let binds = binds(template).filter(|bind| bind.is_writable).map(|bind| bind.source);
+    binds.chain(volumes.filter_map(|mount| mount["Source"].as_str()))
+}
+
 /// The path of its host that a container has at `target`.
 pub(crate) fn source_of<'a>(template: &'a Template, target: &str) -> Option<&'a str> {
     let found = binds(template).find(|bind| bind.target == target && bind.source.starts_with('/'));

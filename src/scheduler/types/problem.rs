@@ -35,6 +35,8 @@ pub enum Problem {
     Misplaced { project: String, container: String, why: String },
     /// A container waits for its host.
     HostDown { project: String, container: String, host: String },
+    /// A container waits for its host, only because the volume of a plugin lacks `x-shared`.
+    PluginHostDown { project: String, container: String, host: String, volume: String },
     /// A user has paused a container.
     Paused { project: String, container: String, host: String },
     /// A read-only path was replaced under the mount of a container.
@@ -130,6 +132,7 @@ impl Problem {
             | Self::Unplaced { project, .. }
             | Self::Misplaced { project, .. }
             | Self::HostDown { project, .. }
+            | Self::PluginHostDown { project, .. }
             | Self::Paused { project, .. }
             | Self::PathReplaced { project, .. }
             | Self::NotListening { project, .. }
@@ -159,7 +162,9 @@ impl Problem {
     /// The container that fails, if this is the problem of one.
     pub fn failing_container(&self) -> Option<&str> {
         match self {
-            Self::HostDown { container, .. } | Self::Container { container, .. } => Some(container),
+            Self::HostDown { container, .. }
+            | Self::PluginHostDown { container, .. }
+            | Self::Container { container, .. } => Some(container),
             _ => None,
         }
     }
@@ -191,6 +196,12 @@ impl fmt::Display for Problem {
             Self::HostError { project, host, error } => write!(f, "{project} on {host}: {error}"),
             Self::Unplaced { container, why, .. } => write!(f, "{container} has no place: {why}"),
             Self::Misplaced { container, why, .. } => write!(f, "{container} is misplaced: {why}"),
+            Self::PluginHostDown { container, host, volume, .. } => write!(
+                f,
+                "{container} waits for its host {host}; if all hosts reach the storage of volume {volume}, \
+                 \"x-shared: true\" on that volume lets it fail over; before you add that now, make sure \
+                 that {host} is really off, or two containers write to the volume"
+            ),
             Self::HostDown { container, host, .. } => {
                 write!(f, "{container} waits for its host {host}")
             }

@@ -215,11 +215,43 @@ impl Summary {
                     Some(trouble) => {
                         Problem::Container { project, container, host, trouble, is_out_of_memory }
                     }
-                    None => Problem::HostDown { project, container, host },
+                    None => match plugin_volume(state, &project, &instance.service) {
+                        Some(volume) => {
+                            Problem::PluginHostDown { project, container, host, volume }
+                        }
+                        None => Problem::HostDown { project, container, host },
+                    },
                 });
             }
         }
     }
+}
+
+/// A volume of a plugin, if only such volumes tie the service to its host.
+fn plugin_volume(state: &State, project: &str, service: &str) -> Option<String> {
+    let project = state.projects.get(project)?;
+    let service = project.services.get(service)?;
+    let placement = &service.placement;
+    let has_other_ties = service.is_global
+        || service.has_copy_volumes()
+        || placement.home.is_some()
+        || placement.stays.is_some();
+    if has_other_ties {
+        return None;
+    }
+
+    let mut found = None;
+    for name in &placement.volumes {
+        let volume = project.volumes.get(name)?;
+        if volume.is_remote {
+            continue;
+        }
+        if !volume.has_plugin {
+            return None;
+        }
+        found.get_or_insert(name);
+    }
+    found.cloned()
 }
 
 /// Why the containers of silent hosts move slowly, or not at all.

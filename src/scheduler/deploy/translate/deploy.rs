@@ -5,9 +5,10 @@ use fleet_types::{Attribute, Constraint, Placeholders, Restart};
 use serde_json::Value;
 
 use super::draft::{Draft, Result, is_global, object};
+use super::shared_volumes::ONLY_WRITER;
 use super::swarm::has_swarms_placement;
 
-const ATTRIBUTES: &str = "use node.id, node.hostname, node.role, node.platform.os, \
+pub(super) const ATTRIBUTES: &str = "use node.id, node.hostname, node.role, node.platform.os, \
                           node.platform.arch or node.labels.NAME";
 
 impl<'a> Draft<'a> {
@@ -124,6 +125,9 @@ impl<'a> Draft<'a> {
                 "the limit for restarts has no effect: it needs on-failure, without x-singleton";
             self.warn(key, what);
             attempts = 0;
+        } else if attempts > 0 && self.is_implied_singleton() {
+            // The template keeps the limit, because it applies again after a `scale`.
+            self.warn(key, &format!("the limit for restarts has no effect, because {ONLY_WRITER}"));
         }
         self.record.restart = restart;
         let policy = object! { "Name": name, "MaximumRetryCount": attempts };
@@ -204,7 +208,7 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn constraint(text: &str) -> Option<Constraint> {
+pub(super) fn constraint(text: &str) -> Option<Constraint> {
     let is_equal = !text.contains("!=");
     let (name, value) = text.split_once(if is_equal { "==" } else { "!=" })?;
     let (attribute, value) = (attribute(name)?, value.trim());

@@ -8,9 +8,7 @@ use fleet_types::template::NamedVolume;
 use fleet_types::{Placeholders, Volume, labels};
 
 use super::draft::{Draft, Result, object};
-
-/// The file systems whose data is on a server.
-const REMOTE: [&str; 6] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs"];
+use super::shared_volumes::is_remote;
 
 impl Draft<'_> {
     pub(super) fn add_mounts(&mut self) -> Result {
@@ -120,7 +118,8 @@ impl Draft<'_> {
         let compose::Volume { name, driver, driver_opts, external, labels: mut all, extensions: _ } =
             self.project.volumes.get(key).cloned().unwrap_or_default();
         let mut name = if name.is_empty() { format!("{}_{key}", self.project.name) } else { name };
-        let is_remote = driver_opts.get("type").is_some_and(|kind| REMOTE.contains(&kind.as_str()));
+        self.check_shared(key, &name)?;
+        let is_remote = self.project.volumes.get(key).is_some_and(is_remote);
         if let Some(path) =
             driver_opts.get("device").filter(|device| !is_remote && device.starts_with('/'))
         {
@@ -132,7 +131,7 @@ impl Draft<'_> {
         }
         if let Some(pattern) = self.copy_pattern(key, &name)? {
             name.clone_from(&pattern.0);
-            let volume = Volume { is_external: external, is_remote };
+            let volume = Volume { is_external: external, is_remote, has_plugin: false };
             self.whole.deployment.volumes.insert(pattern.name(1), volume.clone());
             self.record.placement.copy_volumes.insert(pattern, volume);
         } else if Placeholders::are_in(&name) {
@@ -142,7 +141,7 @@ impl Draft<'_> {
                         exists, and `down -v` doesn't delete it";
             self.warn_top(&format!("volumes.{key}"), what);
         } else {
-            let volume = Volume { is_external: external, is_remote };
+            let volume = Volume { is_external: external, is_remote, has_plugin: false };
             self.whole.deployment.volumes.insert(name.clone(), volume);
             self.record.placement.volumes.insert(name.clone());
         }

@@ -4,6 +4,7 @@ use compose::{MountType, UpdateConfig};
 use fleet_types::{OnFailure, Policy};
 
 use super::draft::{Draft, Result};
+use super::shared_volumes::ONLY_WRITER;
 
 impl Draft<'_> {
     /// This needs the placement.
@@ -104,8 +105,12 @@ impl Draft<'_> {
             stops_first: order == "stop-first",
         };
         let has_ports = !self.record.placement.ports.is_empty();
-        let obstacle =
-            self.record.why_exclusive().or(has_ports.then_some("it publishes a fixed port"));
+        let only_writer = self.is_implied_singleton().then_some(ONLY_WRITER);
+        let obstacle = self
+            .record
+            .why_exclusive()
+            .or(only_writer)
+            .or(has_ports.then_some("it publishes a fixed port"));
         if let Some(why) = obstacle.filter(|_| order == "start-first") {
             let what =
                 format!("start-first has no effect: the old replica stops first, because {why}");

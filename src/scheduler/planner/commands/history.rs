@@ -37,6 +37,8 @@ pub fn edition(blob: &Raw) -> Option<Edition> {
 fn defined(service: &Service) -> Service {
     Service {
         replicas: service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min),
+        is_singleton: service.is_declared_singleton(),
+        is_singleton_implied: false,
         goal: Goal::Running,
         skipped: BTreeSet::new(),
         started: 0,

@@ -117,7 +117,10 @@ impl<'a> Updater<'_, 'a> {
             Cause::Retry
         } else if self.service.recreated > instance.basis.revision {
             Cause::RecreateCommand
-        } else if instance.spec.template == self.service.template && !is_renamed {
+        } else if instance.spec.template == self.service.template
+            && instance.spec.is_singleton == self.service.is_singleton
+            && !is_renamed
+        {
             Cause::AttachmentReplaced
         } else if old.is_working() && self.stops_first_for_storage() {
             Cause::ChangedWithStorage

@@ -21,6 +21,7 @@ mod rebalancing;
 mod releases;
 mod rollbacks;
 mod scaling;
+mod shared_volumes;
 mod slowdown;
 mod snapshots;
 mod unlike_hosts;
