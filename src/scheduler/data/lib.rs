@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`files`] | keeps the files of projects, and the copies that containers mount |
+//! | [`pool`] | keeps the data of projects with a standby in Btrfs, and takes and receives its snapshots |
 //! | [`saved_logs`] | keeps the end of the logs of removed containers |
 //! | [`volumes`] | packs, unpacks and backs up the data of volumes |
 //!
@@ -10,5 +11,6 @@
 //! creates and removes containers.
 
 pub mod files;
+pub mod pool;
 pub mod saved_logs;
 pub mod volumes;

@@ -1,0 +1,214 @@
+//! Opens the data for containers, and closes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::time::Duration;
+
+use base::atomic_file::{AtomicFile, sync_folder_of};
+use base::time;
+use bollard::query_parameters::StopContainerOptions;
+use engines::standby::Dataset;
+use fleet_types::standby::{Part, Rule, Standby};
+use futures::future::join_all;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::{sleep, timeout};
+
+use super::disk;
+use super::docker::is_alive;
+use super::fault::{Fault, Result};
+use super::gate::Opened;
+use super::job::Job;
+use super::layout::{Folders, names, parse_dataset, place_of};
+use super::mounts::containers_with;
+use super::own_path::resolve;
+use super::programs::run;
+use crate::files::{beside, remove_all};
+use crate::volumes::{Shelf, end_pause};
+
+/// How long the Engine may take to list the containers, and to stop them beyond their grace period.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How long the Engine may take to notice that they have ended, and killed processes to end.
+const END_MAX: Duration = Duration::from_secs(10);
+const END_PAUSE: Duration = Duration::from_millis(50);
+
+/// The dataset to which a project's gate leads.
+pub(super) fn open_dataset(folders: &Folders, project: &str) -> Option<Dataset> {
+    let live = fs::read_link(folders.open_link(project)).ok()?;
+    parse_dataset(live.parent()?.file_name()?.to_str()?).filter(|open| open.project == project)
+}
+
+pub(super) fn open_datasets(folders: &Folders) -> io::Result<Vec<Dataset>> {
+    let projects = names(&folders.run.join("open"))?;
+    Ok(projects.iter().filter_map(|project| open_dataset(folders, project)).collect())
+}
+
+/// Returns whether the link has changed.
+fn set_link(link: &Path, target: &Path) -> io::Result<bool> {
+    if fs::read_link(link).is_ok_and(|known| known == target) {
+        return Ok(false);
+    }
+    let new = beside(link, "new");
+    disk::create_parent(link)?;
+    remove_all(&new)?;
+    symlink(target, &new)?;
+    fs::rename(new, link)?;
+    sync_folder_of(link).map(|()| true)
+}
+
+impl Job {
+    pub(super) fn is_open(&self) -> bool {
+        open_dataset(self.folders(), &self.dataset.project).as_ref() == Some(&self.dataset)
+    }
+
+    fn opened(&self) -> Option<Opened> {
+        let file = self.folders().open_parts(&self.dataset.project);
+        disk::read_json::<Option<Opened>>(&file).ok()?.filter(|open| open.id == self.dataset.id)
+    }
+
+    /// `closings` is how often the data had been closed when this was requested.
+    pub(super) async fn open(&self, record: &Standby, closings: u64) -> Result {
+        let project = &self.dataset.project;
+        let live = self.live(record.epoch).await?;
+        if open_dataset(self.folders(), project).is_some_and(|open| open != self.dataset) {
+            return Err(Fault::failed(format!(
+                "the data of an earlier standby of {project} is still open; restart this host"
+            )));
+        }
+        let open_link = self.folders().open_link(project);
+        set_link(&self.gate(), &open_link)?;
+
+        // While the data is open, a stopped Engine is no reason to fail.
+        let known = if self.is_open() { self.opened() } else { None };
+        if known.is_some_and(|known| known.parts == record.parts) {
+            return Ok(());
+        }
+        let shelf = Shelf::connect()?;
+        for part in &record.parts {
+            self.open_part(&shelf, record, part, &live).await.map_err(|fault| fault.about(part))?;
+        }
+
+        let root = self.pool.engine().await?.root;
+        let opened = Opened { id: self.dataset.id, parts: record.parts.clone(), root };
+        let text = serde_json::to_vec(&opened).map_err(io::Error::from)?;
+        if !self.publish(&text, &live, closings)? {
+            self.unmount_paths().await?;
+            return Err(Fault::failed("the data was closed while it was being opened"));
+        }
+        self.pool.0.gate_changed.notify_one();
+        Ok(())
+    }
+
+    /// Creates the gate's link, unless the data was closed meanwhile.
+    fn publish(&self, opened: &[u8], live: &Path, closings: u64) -> io::Result<bool> {
+        let present = self.activity.closings.lock();
+        if *present != closings {
+            return Ok(false);
+        }
+        let file = self.folders().open_parts(&self.dataset.project);
+        disk::create_parent(&file)?;
+        AtomicFile::new(&file).write(opened)?;
+        set_link(&self.folders().open_link(&self.dataset.project), live).map(|_| true)
+    }
+
+    async fn open_part(&self, shelf: &Shelf, record: &Standby, part: &Part, live: &Path) -> Result {
+        let place = place_of(part)?;
+        let data = live.join(&place);
+        if !data.exists() {
+            return Err(Fault::failed("it is missing in the data that this host has"));
+        }
+        match part {
+            Part::Volume(name) => self.bind_through_gate(shelf, record, name, &place).await,
+            Part::Path(path) => {
+                let path = resolve(Path::new(path))?;
+                if !self.is_mounted_at(&path)? {
+                    self.occupy(&path, &data).await?;
+                    run("mount --bind", &[&data, &path]).await?;
+                }
+                Ok(())
+            }
+            Part::Anonymous { .. } => Ok(()),
+        }
+    }
+
+    pub(super) async fn close(&self) -> Result {
+        let project = &self.dataset.project;
+        {
+            let mut closings = self.activity.closings.lock();
+            *closings += 1;
+            if self.is_open() {
+                fs::remove_file(self.folders().open_link(project))?;
+                self.pool.0.gate_changed.notify_one();
+            }
+        }
+
+        // The list of parts goes last. Without it, the project's containers here are replicas without data, and may stay.
+        let was_open = self.opened().is_some();
+        let mut stopped = Ok(());
+        if was_open || !containers_with(&self.name)?.is_empty() {
+            stopped = self.stop_containers().await;
+        }
+        self.unmount_paths().await?;
+        stopped?;
+        if was_open && !self.is_open() {
+            remove_all(&self.folders().open_parts(project))?;
+        }
+        Ok(())
+    }
+
+    /// Repeats until nothing runs, because a container may have been starting when the gate closed.
+    async fn stop_containers(&self) -> Result {
+        let deadline = time::now() + END_MAX;
+        let shelf = Shelf::connect()?;
+        loop {
+            let mut runs = timeout(ANSWER_MAX, self.running(&shelf)).await.unwrap_or_default();
+            for id in containers_with(&self.name)?.into_keys() {
+                runs.entry(id).or_default();
+            }
+            if runs.is_empty() {
+                return Ok(());
+            }
+            if time::now() >= deadline {
+                return Err(Fault::failed("a container of the project doesn't stop"));
+            }
+
+            // A full disk must not prevent the stop.
+            if let Err(error) = self.pool.0.fenced.add(&runs) {
+                tracing::warn!(%error, "can't store which containers have to start again");
+            }
+            let stops = join_all(runs.keys().map(|id| self.stop(&shelf, id)));
+            drop(timeout(Rule::FENCE_GRACE + ANSWER_MAX, stops).await);
+
+            // The Engine may be stopped, or may hang.
+            let left: BTreeSet<_> = containers_with(&self.name)?.into_values().flatten().collect();
+            for process in left.iter().copied().filter_map(Pid::from_raw) {
+                if let Err(error) = kill_process(process, Signal::KILL) {
+                    tracing::debug!(?process, %error, "can't kill a process of a container");
+                }
+            }
+            sleep(END_PAUSE).await;
+        }
+    }
+
+    /// The project's running containers by their ids, each with the start of its run. None if the Engine fails.
+    async fn running(&self, shelf: &Shelf) -> BTreeMap<String, Option<String>> {
+        let all = self.containers(shelf).await.unwrap_or_default();
+        let ids = all.into_iter().filter(is_alive).filter_map(|container| container.id);
+        let runs = ids.map(async |id| {
+            let found = shelf.engine.inspect_container(&id, None).await.ok();
+            (id, found.and_then(|found| found.state?.started_at))
+        });
+        join_all(runs).await.into_iter().collect()
+    }
+
+    async fn stop(&self, shelf: &Shelf, id: &str) {
+        end_pause(&self.folders().files, id);
+        let grace = i32::try_from(Rule::FENCE_GRACE.as_secs()).ok();
+        let options = StopContainerOptions { t: grace, ..Default::default() };
+        if let Err(error) = shelf.engine.stop_container(id, Some(options)).await {
+            tracing::debug!(id, %error, "the Engine has not stopped a container");
+        }
+    }
+}
