@@ -16,6 +16,7 @@ mod found;
 pub mod images;
 pub mod logs;
 pub mod proxy;
+pub mod standby;
 pub mod tunnel;
 pub mod volumes;
 

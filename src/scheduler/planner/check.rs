@@ -103,6 +103,10 @@ impl Checker<'_> {
         self.state.statuses.get(&self.plan.project)?.get(host)?.reports.get(name)
     }
 
+    fn standby(&self) -> Option<&fleet_types::standby::Standby> {
+        self.state.standby(&self.plan.project)
+    }
+
     /// The rules for a container that a host had.
     fn of_old(&self, host: &str, name: &str, old: &Instance, new: Option<&Instance>) -> Rule {
         let state = self.state;
@@ -135,7 +139,8 @@ impl Checker<'_> {
             (Some(OwnData::Anonymous), _) => state.discards_anonymous(host),
             _ => false,
         };
-        let moves = is_wanted && leaves && !service.is_global && !is_given_up;
+        let has_standby = self.standby().is_some_and(|standby| standby.is_user(&old.service));
+        let moves = is_wanted && leaves && !service.is_global && !is_given_up && !has_standby;
         require(!(moves && has_data), "it would leave its data behind")
     }
 
@@ -159,6 +164,12 @@ impl Checker<'_> {
         let mut volumes = service.into_iter().flat_map(|service| volumes_of(service, new.number));
         let is_held = volumes.any(|name| self.state.transfers.holding(&name).is_some());
         require(!is_held, "it would start while its volume is transferred")?;
+        if let Some(standby) = self.standby().filter(|own| starts && own.is_user(&new.service)) {
+            let machine = self.state.hosts.get(host).map(|record| &record.id);
+            require(machine == Some(&standby.active.id), "its host is not the active host")?;
+            require(standby.switch.is_none(), "it would start while its data moves")?;
+            require(new.spec.uses_standby, "it would start without the data of its standby")?;
+        }
         if service.is_some_and(|service| service.placement.home.is_some() && !service.is_global) {
             self.is_home(host)?;
         }
@@ -211,7 +222,9 @@ impl Checker<'_> {
 
     fn has_volumes(&self, host: &str, volumes: impl Iterator<Item = String>) -> Rule {
         for name in &volumes.collect::<Vec<_>>() {
-            if self.project.volumes.get(name).is_some_and(|volume| volume.is_remote) {
+            let has_standby = self.standby().is_some_and(|standby| standby.has_volume(name));
+            if has_standby || self.project.volumes.get(name).is_some_and(|volume| volume.is_remote)
+            {
                 continue;
             }
             let stored = self.state.volumes.get(name);

@@ -11,6 +11,7 @@
 //! | a plan | [`check()`] | the rules that it breaks; the leader drops such a plan |
 //! | the samples over time | [`usage_history`] | how many copies a load needs, and when copies may move |
 //! | a command for volumes, or time | [`transfers`] | the next step of a move, a restore or a backup |
+//! | a command, or the reports of a standby | [`standby`] | which host has the data, and which one takes over |
 //! | a snapshot of the store | [`snapshots`] | the projects that its restore leaves as they are |
 //! | a host | [`what_if`] | what its loss would interrupt or lose |
 //!
@@ -35,6 +36,8 @@ mod mounts;
 mod plan;
 mod reasons;
 pub mod snapshots;
+pub mod standby;
+mod standby_loss;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

@@ -24,6 +24,7 @@ pub fn kept(present: &State, saved: &State) -> Kept {
     let owners = present.volumes.values().map(|record| &record.project);
     let known = present.projects.keys().chain(owners.filter(|name| !name.is_empty()));
     let projects: BTreeSet<_> = known
+        .chain(present.standbys.keys())
         .chain(saved.projects.keys())
         .filter(|name| has_gone_on(present, saved, name))
         .cloned()
@@ -32,6 +33,9 @@ pub fn kept(present: &State, saved: &State) -> Kept {
     // These records describe the hosts and their disks, which no restore changes.
     let of_disks = [volumes::KEY, keys::HOST, keys::LIVE, keys::LOST];
     let mut names = BTreeSet::from(of_disks.map(str::to_owned));
+    if !present.standbys.is_empty() || !saved.standbys.is_empty() {
+        names.extend([keys::STANDBY, keys::STANDBY_REPORT].map(str::to_owned));
+    }
     names.extend(present.volumes.keys().map(|volume| format!("{}{volume}", keys::VOLUME)));
 
     let hosts: BTreeSet<_> = [present, saved].into_iter().flat_map(hosts_in).collect();
@@ -53,6 +57,14 @@ pub fn kept(present: &State, saved: &State) -> Kept {
 
 /// Whether the records of the snapshot could lead a project to older data than it has.
 fn has_gone_on(present: &State, saved: &State, name: &str) -> bool {
+    // The record of a standby describes disks too, and has to fit the services and the home host.
+    let [now, then] = [present, saved]
+        .map(|state| state.standby(name).map(|own| (own.id, own.epoch, &own.parts, &own.users)));
+    let is_known = present.projects.contains_key(name) || present.standbys.contains_key(name);
+    if is_known && now != then {
+        return true;
+    }
+
     // A conversion has given the data another name.
     let has_other = |one: &State, other: &State| {
         let mut owned = one.volumes.iter().filter(|(_, record)| record.project == name);

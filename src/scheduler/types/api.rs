@@ -65,6 +65,13 @@ pub enum Change {
     Rollback(Option<u64>),
     /// Makes this host the home host. It moves no data; the answer says what has to be moved.
     Home(String),
+    /// Makes the standby host the active one. If that is down, the writes that the standby lacks are given up.
+    Failover {
+        /// The epoch that the user has seen. In a later one, the command is refused.
+        epoch: u64,
+        /// Whether the user has confirmed the loss, and without `max_loss` that the active host is off.
+        is_confirmed: bool,
+    },
     /// Removes all containers and networks, and then the project.
     Down {
         /// Whether its named and anonymous volumes are deleted.
@@ -87,6 +94,7 @@ pub struct Manner {
 /// What `up` sends. Services of the stored project that it doesn't name stay as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Deployment {
     /// The Compose files.
     pub config_files: Vec<String>,
@@ -109,6 +117,15 @@ pub struct Deployment {
     /// For a dry run: whether the sender first takes the data along where `x-per-copy` has changed (`--convert`).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub converts: bool,
+    /// `x-standby`. A standby ends only with [`Self::knows_standby`], because an older command line ignores the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::standby::Rule>,
+    /// Whether the sender has looked for that key in the project's files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub knows_standby: bool,
+    /// Whether existing data may move into a standby or out of it (`--convert`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub converts_standby: bool,
     /// The services that stay as they are if the project has them, and are only started
     /// (`--no-recreate`).
     pub keep: BTreeSet<String>,
@@ -421,6 +438,14 @@ pub struct FleetView {
     pub knows_replication: bool,
     /// Whether all servers are new enough for `pre_start`, [`Service::is_disposable`] and [`Deployment::rescale`].
     pub knows_compose_steps: bool,
+    /// Whether all servers are new enough for `x-standby`.
+    pub knows_standby: bool,
+    /// The standby of each project that has one, also after `down`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub standbys: BTreeMap<String, crate::standby::Standby>,
+    /// Those of these projects whose standby host is up and not late.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub recent_standbys: BTreeSet<String>,
     /// Whether the packets of containers are encrypted between hosts.
     pub is_traffic_encrypted: bool,
     /// The networks of the cluster, each with the project that its label names.

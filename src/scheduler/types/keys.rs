@@ -34,6 +34,10 @@ pub const OPTIONS: &str = "options/fleet";
 pub const VOLUME: &str = "volume/";
 /// The one record of [`Transfers`](crate::volumes::Transfers).
 pub const TRANSFER: &str = "transfer/";
+/// The [`Standby`](crate::standby::Standby) of each project.
+pub const STANDBY: &str = "standby/";
+/// Each [`StandbyReport`](crate::standby::StandbyReport).
+pub const STANDBY_REPORT: &str = "standby-report/";
 /// Each [`Loss`](crate::Loss).
 pub const LOST: &str = "lost/";
 /// What each entry host has to serve.

@@ -46,6 +46,7 @@ pub mod redact;
 mod sample;
 pub mod saved_logs;
 pub mod secrets;
+pub mod standby;
 mod state;
 mod summary;
 pub mod template;

@@ -13,6 +13,7 @@ use crate::records::{
     Resources, Status, VolumeHost,
 };
 use crate::sample::Sample;
+use crate::standby::{Lags, Machine, Standby, StandbyReport};
 
 /// Records by project, and then by host.
 pub type ByProject<T> = BTreeMap<String, BTreeMap<String, T>>;
@@ -48,6 +49,10 @@ pub struct State {
     pub data_homes: BTreeMap<String, DataHome>,
     /// The moves, restores and backups of volumes.
     pub transfers: crate::volumes::Transfers,
+    /// The projects with `x-standby`, also after `down`.
+    pub standbys: BTreeMap<String, Standby>,
+    /// What the hosts report of these.
+    pub standby_reports: ByProject<StandbyReport>,
     /// The records of backups.
     pub backups: crate::backups::Records,
     /// The records of the ingress.
@@ -68,6 +73,8 @@ pub struct State {
     pub down_for: BTreeMap<String, Duration>,
     /// The latest sample of each host. One that is older than a few intervals is missing.
     pub samples: BTreeMap<String, Sample>,
+    /// The lags of standbys that came with these samples, by host.
+    pub lags: BTreeMap<String, Lags>,
 }
 
 /// Whether a host can be relied on.
@@ -120,6 +127,11 @@ impl State {
                 put_below(&mut self.statuses, project, host, raw);
                 (true, of_project(project.to_owned()))
             }
+            keys::STANDBY => (put(&mut self.standbys, name, raw), of_project(name.to_owned())),
+            keys::STANDBY_REPORT => {
+                put_below(&mut self.standby_reports, project, host, raw);
+                (true, of_project(project.to_owned()))
+            }
             keys::HOST => {
                 put(&mut self.hosts, name, raw);
                 match record {
@@ -163,6 +175,25 @@ impl State {
         } else {
             Standing::Down
         }
+    }
+
+    /// [`Self::standing`] of one machine. It is removed if a later one has its name.
+    pub fn standing_of(&self, machine: &Machine) -> Standing {
+        let is_same = self.hosts.get(&machine.name).is_some_and(|host| host.id == machine.id);
+        if is_same { self.standing(&machine.name) } else { Standing::Removed }
+    }
+
+    /// The standby of a project, while it has data.
+    pub fn standby(&self, project: &str) -> Option<&Standby> {
+        self.standbys.get(project).filter(|standby| !standby.parts.is_empty())
+    }
+
+    /// What a machine reports of the present standby of a project.
+    pub fn standby_report(&self, project: &str, machine: &Machine) -> Option<&StandbyReport> {
+        let report = self.standby_reports.get(project)?.get(&machine.name)?;
+        let is_current = report.id == self.standbys.get(project)?.id
+            && self.standing_of(machine) != Standing::Removed;
+        is_current.then_some(report)
     }
 
     /// Whether a host has a volume of this name that is not known to be out of date.

@@ -10,7 +10,7 @@ use super::space::Space;
 use super::{Check, TxnOp};
 
 /// The version of this program as a server.
-pub const SERVER_VERSION: u32 = 11;
+pub const SERVER_VERSION: u32 = 12;
 /// The tag with the version of a server. Servers before version 2 don't have it.
 pub const VERSION_TAG: &str = "server_vsn";
 /// The number of commands that a server of version 1 announces. One of version 0 announces nothing.
@@ -65,6 +65,8 @@ pub enum Feature {
     NewestVolumes,
     /// `pre_start`, `run --detach --rm`, and a count beside `--no-recreate`.
     ComposeSteps,
+    /// `x-standby`, with its records and its alerts.
+    Standby,
 }
 
 impl Feature {
@@ -92,6 +94,7 @@ impl Feature {
             | Self::EntryFailover
             | Self::NewestVolumes
             | Self::ComposeSteps => 11,
+            Self::Standby => 12,
         }
     }
 

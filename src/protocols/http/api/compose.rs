@@ -89,6 +89,7 @@ fn describe(change: &Change) -> (&'static str, String) {
             ("rollback", version.map(|own| own.to_string()).unwrap_or_default())
         }
         Change::Home(host) => ("home", host.clone()),
+        Change::Failover { .. } => ("failover", String::new()),
         Change::Down { volumes: true, .. } => ("down -v", String::new()),
         Change::Down { .. } => ("down", String::new()),
     }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::model::{Answer, Consistency, Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable};
+use base::model::{
+    Answer, Consistency, Feature, Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable,
+};
 use base::time;
 use client::{Batch, Client, Raw, Record as _, Stored};
 use fleet_types::api::{
@@ -15,6 +17,7 @@ use fleet_types::confinement::ambiguous_volume;
 use fleet_types::ingress::{CLAIMS, dns_changes};
 use fleet_types::labels::{HOST_INGRESS_ADDRESS, HOST_LOGIN};
 use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
+use fleet_types::standby::Standby;
 use fleet_types::volumes::ConversionPlan;
 use fleet_types::{DataHome, HostSettings, Options, Project, Service, State, Summary, keys};
 use futures::future::BoxFuture;
@@ -23,6 +26,7 @@ use planner::commands::{
     Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
     rollback_effects, route_changes,
 };
+use planner::standby::Commanded;
 use planner::transfers::{add_other_projects, assume_converted, relocation};
 use planner::{check_feasible, dry_run, may_be_infeasible};
 
@@ -119,8 +123,7 @@ impl Admin {
     /// See [`Self::state`].
     pub async fn summary(&self) -> Result<Summary> {
         let Snapshot { records, mut state } = self.read(|_| true).await?;
-        // Only the disks need the samples, so the other problems are reported without them too.
-        state.samples = self.usage(|_| false).await.unwrap_or_default().samples;
+        self.read_samples(&mut state).await;
         let (summary, problems) = views::summary(&state, &records);
         Ok(Summary {
             backups: fleet_types::backups::notes(&state),
@@ -162,8 +165,9 @@ impl Admin {
     pub async fn fleet(&self) -> Result<FleetView> {
         let snapshot = self.read(|key| !key.starts_with(keys::STATUS)).await?;
         let mut view = views::fleet(&snapshot.state, &self.name);
-        view.knows_compose_steps = self.client.supports(base::model::Feature::ComposeSteps);
-        view.knows_replication &= self.client.supports(base::model::Feature::ReplicatingServices);
+        view.knows_compose_steps = self.client.supports(Feature::ComposeSteps);
+        view.knows_standby = self.client.supports(Feature::Standby);
+        view.knows_replication &= self.client.supports(Feature::ReplicatingServices);
         if let Some(directory) = &self.networks {
             view.is_traffic_encrypted = directory.accepts_only_encrypted().await?;
             let all = directory.networks().await?;
@@ -271,6 +275,11 @@ impl Admin {
             if let (Change::Home(host), None, Some(home)) =
                 (change, state.projects.get(name), state.data_homes.get(name))
             {
+                if state.standby(name).is_some() {
+                    return refuse(format!(
+                        "project {name} has a standby; run \"compose up\" first"
+                    ));
+                }
                 let home = move_data_home(&state, home, host)?;
                 if is_dry_run || self.write_data_home(name, &home, &records).await? {
                     return Ok(Accepted::default());
@@ -287,7 +296,11 @@ impl Admin {
                 let given = Given { first, now, blob: &blob };
                 let changed = apply(&state, name, change, &given)?;
                 let moves = matches!(change, Change::Home(_));
-                let after = (name, &changed.project);
+                let mut moved = changed.project.clone();
+                if let Change::Home(host) = change {
+                    moved.home.clone_from(host);
+                }
+                let after = (name, &moved);
                 let relocation = moves.then(|| relocation(&state, after, &given)).transpose()?;
                 (changed, relocation)
             };
@@ -296,6 +309,7 @@ impl Admin {
             }
             self.check_route_options(&state, name, &changed.project)?;
             changed.project.timeout = timeout;
+            let standby = self.command_standby(&state, (name, &changed), change, &blob)?;
             let command =
                 Command { project: name, change, sender, state: &state, records: &records };
             command.describe_version(&mut changed);
@@ -303,6 +317,7 @@ impl Admin {
             let revision = changed.project.revision;
             let mut accepted =
                 Accepted { revision, relocation, conversions, dns, ..Accepted::default() };
+            accepted.warnings = standby.warnings;
             if let Change::Up(deployment) = change {
                 command.review_deployment(deployment, &changed, &mut accepted)?;
                 accepted.templates =
@@ -320,17 +335,40 @@ impl Admin {
             }
             if is_dry_run {
                 assume_brought_home(&mut state, name, change, blob);
+                if let Some(record) = standby.record {
+                    planner::standby::assume_done(&mut state, name, record);
+                }
                 accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
                 return Ok(accepted);
             }
             changed.project.keeps_keys =
                 Box::pin(note_external_volumes(&self.client, &state, name, change)).await?;
             let snapshot = Snapshot { records, state };
-            if self.write(name, (change, &changed), &snapshot, sender.is_confined).await? {
+            let result = (change, &changed, standby.record.as_ref());
+            if self.write(name, result, &snapshot, sender.is_confined).await? {
                 return Ok(accepted);
             }
         }
         refuse(format!("others change project {name} at the same time; try again"))
+    }
+
+    /// What a command that has made `changed` means for the project's standby.
+    fn command_standby(
+        &self,
+        state: &State,
+        (name, changed): (&str, &Changed),
+        change: &Change,
+        stored: &dyn Fn(&str) -> Option<Raw>,
+    ) -> Result<Commanded> {
+        let asks = matches!(change, Change::Up(deployment) if deployment.standby.is_some());
+        if asks && !state.standbys.contains_key(name) && !self.client.supports(Feature::Standby) {
+            return refuse(
+                "x-standby needs a later release on all servers; finish the upgrade first".into(),
+            );
+        }
+
+        let blob = |id: &str| changed.blobs.get(id).cloned().or_else(|| stored(id));
+        Ok(planner::standby::apply(state, (name, &changed.project), change, &blob)?)
     }
 
     /// The dry run of `up --convert` begins with the records that its conversions leave.
@@ -385,11 +423,17 @@ impl Admin {
         let taken_over =
             if let Change::Up(deployment) = change { deployment.take_over.clone() } else { None };
         let with_data = state.data_homes.get(name).filter(|_| taken_over.is_none());
+        let active = state.standby(name).map(|standby| &standby.active);
         let home = with_data.map(|home| home.host.clone()).or(taken_over);
+        let home = active.map(|host| host.name.clone()).or(home);
         let home = home.unwrap_or_else(|| self.name.clone());
         let present = state.hosts.get(&home).map(|record| &record.id);
         Project {
-            home_id: with_data.map(|home| &home.id).or(present).cloned(),
+            home_id: active
+                .map(|host| &host.id)
+                .or(with_data.map(|home| &home.id))
+                .or(present)
+                .cloned(),
             home,
             salt: format!("{:016x}{:016x}", time::random(), time::random()),
             ..Project::default()
@@ -459,7 +503,7 @@ impl Admin {
     async fn write(
         &self,
         name: &str,
-        (change, changed): (&Change, &Changed),
+        (change, changed, standby): (&Change, &Changed, Option<&Standby>),
         Snapshot { records: read, state }: &Snapshot,
         is_confined: bool,
     ) -> Result<bool> {
@@ -492,6 +536,16 @@ impl Admin {
         conditions.push(all.set(&format!("{}{name}", keys::IMAGES), &kept));
         conditions.push(all.save(&key, read.get(&key), &record));
         let mut bytes = record.0.len() + kept.0.len();
+        // The leader may have moved the data, and with it the home host of a project that is not deployed.
+        let standby_key = format!("{}{name}", keys::STANDBY);
+        let stored_standby = read.get(&standby_key);
+        if let Some(standby) = standby {
+            let standby = Raw(standby.encode(stored_standby.map(|stored| &stored.value.0)));
+            conditions.push(all.save(&standby_key, stored_standby, &standby));
+            bytes += standby.0.len();
+        } else if stored_standby.is_some() {
+            conditions.push(all.expect(&standby_key, stored_standby));
+        }
         if let Some(home) = data_home(state, (name, &changed.project), change, blob) {
             let key = format!("{}{name}", keys::HOME);
             let home = Raw(home.encode(read.get(&key).map(|stored| &stored.value.0)));
@@ -610,11 +664,12 @@ fn is_for(project: &str, key: &str) -> bool {
 
 /// What DNS needs if a change gives a project another home host.
 fn dns_after(state: &State, name: &str, change: &Change, project: &Project) -> Vec<String> {
-    if !matches!(change, Change::Home(_)) {
-        return Vec::new();
-    }
+    let Change::Home(host) = change else { return Vec::new() };
     let mut after = state.clone();
-    after.projects.insert(name.to_owned(), project.clone());
+    let home_id = state.hosts.get(host).map(|record| record.id.clone());
+    after
+        .projects
+        .insert(name.to_owned(), Project { home: host.clone(), home_id, ..project.clone() });
     dns_changes(&ingress::names(state, None), &ingress::names(&after, None))
 }
 

@@ -109,6 +109,8 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
     FleetView {
         knows_route_options: true,
         knows_compose_steps: false,
+        knows_standby: false,
+        standbys: state.standbys.clone(),
         is_traffic_encrypted: false,
         knows_replication: state.hosts.values().all(|host| host.knows_replication),
         networks: [].into(),
@@ -117,5 +119,18 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
         volumes: volumes.collect(),
         data_homes: state.data_homes.clone(),
         is_confined: false,
+        recent_standbys: state
+            .standbys
+            .keys()
+            .filter(|name| is_recent(state, name))
+            .cloned()
+            .collect(),
     }
+}
+
+fn is_recent(state: &State, project: &str) -> bool {
+    let Some(record) = state.standby(project) else { return false };
+    let report = state.standby_report(project, &record.active);
+    report.is_some_and(|report| report.revision == record.revision && !report.is_late)
+        && record.standby.as_ref().is_some_and(|host| state.standing_of(host) == Standing::Up)
 }

@@ -43,6 +43,7 @@ impl Review<'_> {
                 self.resources(&Vec::from_iter(&templates)).await
             }
             Change::Home(_) => Err(Forbidden::new("compose home", Why::Key).into()),
+            Change::Failover { .. } => Err(Forbidden::new("compose failover", Why::Key).into()),
             Change::Start(_)
             | Change::Stop(_)
             | Change::Restart(_)

@@ -121,10 +121,18 @@ pub(super) fn needs<'a>(
     }
     // With backups, the services of the home host can come back on another one too.
     let has_backups = project.services.values().any(|service| service.upkeep.backup.is_some());
+    let all_move = has_backups || state.standby(name).is_some();
     let movable =
-        project.services.values().filter(|service| has_backups || service.placement.home.is_none());
+        project.services.values().filter(|service| all_move || service.placement.home.is_none());
     let movable: Vec<_> = movable.flat_map(|service| templates.parts(&service.template)).collect();
-    let keepers = keepers(state, project, if movable.is_empty() { 0 } else { SPARES });
+    let mut keepers = keepers(state, project, if movable.is_empty() { 0 } else { SPARES });
+    for host in
+        state.standby(name).into_iter().flat_map(|own| own.standby.iter().chain(&own.candidate))
+    {
+        if !keepers.contains(&&host.name) {
+            keepers.push(&host.name);
+        }
+    }
     for &host in &keepers {
         let needs = all.entry(host.clone()).or_default();
         for part in templates.0.values().flatten() {

@@ -11,8 +11,10 @@ use client::{Batch, Client, Collection, Operation, Raw, Record};
 use fleet_types::volumes::Update;
 use fleet_types::{Assignment, Loss, Service, keys};
 use planner::Plan;
+use planner::standby::Step;
 
 use super::mirror::Mirror;
+use super::standbys;
 use crate::project_store;
 use crate::volumes::operations;
 
@@ -60,6 +62,13 @@ impl<'a> Writes<'a> {
     pub(super) fn add_transfers(&mut self, update: &Update) {
         self.volumes.extend(update.hosts.keys().cloned());
         self.batch.add_together(operations(update, self.all, |key| self.mirror.stored(key)), 0);
+    }
+
+    /// Takes the standby of a project a step further.
+    pub(super) fn add_standby(&mut self, project: &str, step: &Step) {
+        self.volumes.extend(step.volumes.keys().cloned());
+        let bytes = step.project.as_ref().map_or(0, |record| Raw::of(record).0.len());
+        self.batch.add_together(standbys::operations(self.all, self.mirror, project, step), bytes);
     }
 
     pub(super) fn add_plan(&mut self, plan: &Plan, client: &Client) {

@@ -59,7 +59,7 @@ impl Mirror {
     }
 
     pub(super) fn touch_all(&mut self) {
-        self.dirty.extend(self.state.projects.keys().cloned());
+        self.dirty.extend(self.state.projects.keys().chain(self.state.standbys.keys()).cloned());
     }
 
     fn note_standing(&mut self, host: String) {

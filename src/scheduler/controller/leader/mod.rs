@@ -12,11 +12,13 @@
 mod addresses;
 mod chores;
 mod commit;
+mod implied_singletons;
 mod incidents;
 mod mirror;
 mod outcomes;
 mod run;
 mod spare_images;
+mod standbys;
 mod timers;
 
 pub use run::Leader;

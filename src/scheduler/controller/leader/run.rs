@@ -15,6 +15,7 @@ use fleet_types::api::Action;
 use fleet_types::limits::{LEASE_TTL, LOSS_STEP, RETRY_PAUSE};
 use fleet_types::{Loss, Summary, Usage, keys};
 use futures::future::BoxFuture;
+use planner::standby::{Facts, Step};
 use planner::{Plan, Slowdown, check, find_losses, plan};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::addresses::Addresses;
 use super::chores::Chores;
 use super::commit::Writes;
+use super::implied_singletons::ImpliedSingletons;
 use super::incidents::IncidentLog;
 use super::mirror::Mirror;
 use super::outcomes::Outcomes;
@@ -81,13 +83,15 @@ impl Leader {
     async fn campaign(&self, held: &mut Option<Lease>) {
         let mut projects = store::records::<Raw>(&self.admin.client, keys::PROJECT).watch();
         let mut transfers = store::records::<Raw>(&self.admin.client, keys::TRANSFER).watch();
-        while projects.records().is_empty() && transfers.records().is_empty() {
+        let mut standbys = store::records::<Raw>(&self.admin.client, keys::STANDBY).watch();
+        while [&projects, &transfers, &standbys].iter().all(|kind| kind.records().is_empty()) {
             tokio::select! {
                 _ = projects.next() => {}
                 _ = transfers.next() => {}
+                _ = standbys.next() => {}
             }
         }
-        drop((projects, transfers));
+        drop((projects, transfers, standbys));
         let mut last_problem = LastProblem::default();
         loop {
             let Err(why) = self.term(held).await;
@@ -141,6 +145,7 @@ struct Term<'a> {
     slowdown: Slowdown,
     outcomes: Outcomes,
     incidents: IncidentLog,
+    implied_singletons: ImpliedSingletons,
     ingress: Lead,
     volumes: crate::volumes::Lead,
     files: crate::files::Lead,
@@ -168,6 +173,7 @@ impl<'a> Term<'a> {
             slowdown: Slowdown::default(),
             outcomes: Outcomes::default(),
             incidents: IncidentLog::default(),
+            implied_singletons: ImpliedSingletons::default(),
             volumes: crate::volumes::Lead::new(leader.engines.clone()),
             files: crate::files::Lead::new(leader.engines.clone()),
             timed: BTreeSet::new(),
@@ -183,7 +189,7 @@ impl<'a> Term<'a> {
             if self.mirror.version(keys::LEADER) != self.leadership.fence() {
                 return Err(End::Replaced);
             }
-            if self.samples.take(&mut self.mirror.state.samples) {
+            if self.samples.take(&mut self.mirror.state) {
                 self.samples_changed();
             }
             if self.round().await? {
@@ -253,8 +259,12 @@ impl<'a> Term<'a> {
                 .flat_map(|update| &update.decisions)
                 .map(|decision| decision.0.clone()),
         );
+        let steps = self.standby_steps();
         let mut plans = self.plans();
         let mut writes = Writes::new(&self.all, &self.mirror);
+        for (project, step) in &steps {
+            writes.add_standby(project, step);
+        }
         if let Some(update) = &transfers {
             crate::volumes::explain(update, &self.mirror.state, &mut plans);
             writes.add_transfers(update);
@@ -317,6 +327,33 @@ impl<'a> Term<'a> {
         losses
     }
 
+    /// The next steps of the standbys that a change or the time concerns. Their projects are planned after the write.
+    fn standby_steps(&mut self) -> Vec<(String, Step)> {
+        let Mirror { state, dirty, .. } = &mut self.mirror;
+        if state.standbys.is_empty() || !state.unreadable.is_empty() {
+            return Vec::new();
+        }
+        self.spare_images.review(state);
+        let awaiting_images = self.spare_images.awaited_hosts();
+        let mut facts = Facts { random: 0, awaiting_images };
+
+        let mut steps = Vec::new();
+        for (project, record) in &state.standbys {
+            if !dirty.contains(project) {
+                continue;
+            }
+            facts.random = time::random();
+            if let Some(step) = planner::standby::step(state, project, &facts) {
+                super::standbys::log(state, project, &step);
+                dirty.remove(project);
+                steps.push((project.clone(), step));
+            } else if planner::standby::waits_for_time(state, record) {
+                self.timed.insert(project.clone());
+            }
+        }
+        steps
+    }
+
     fn plans(&mut self) -> Vec<Plan> {
         let (dirty, state) = (std::mem::take(&mut self.mirror.dirty), &self.mirror.state);
         self.is_counted &= dirty.is_empty();
@@ -325,6 +362,7 @@ impl<'a> Term<'a> {
         });
         let mut plans = plan(state, dirty.iter().map(String::as_str), time::random());
         for plan in &mut plans {
+            self.implied_singletons.review(&self.mirror, plan);
             let unreadable = state.unreadable.first();
             let fault = unreadable
                 .map(|key| {

@@ -5,6 +5,8 @@
 //! copies the image where it is missing. It asks again when the hosts change, when one of them reports that it
 //! has deleted an image, and every ten minutes. No deployment waits for this.
 //!
+//! The standby host of a project gets all its images besides.
+//!
 //! Drained hosts don't count, and each platform of an image gets three hosts. A failed transfer is logged and retried.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,9 @@ use std::time::Duration;
 use base::time;
 use engines::Engines;
 use engines::images::{self, ImageError};
+use fleet_types::standby::Machine;
 use fleet_types::{Image, Platform, Standing, State};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
@@ -42,12 +46,16 @@ struct Need {
     users: BTreeSet<String>,
     /// The other hosts that may keep it, the best first, each with its count of removed images.
     candidates: Vec<(String, u64)>,
+    /// The standby hosts that need it, each with its count of removed images.
+    standbys: BTreeMap<String, u64>,
 }
 
 /// The task that looks after one image.
 struct Keeper {
     /// A change doesn't interrupt a copy, and counts for the next check.
     need: tokio::sync::watch::Sender<Need>,
+    /// The standby hosts of the last check that has ended, whatever its result was.
+    checked: Arc<Mutex<BTreeSet<String>>>,
     task: AbortHandle,
 }
 
@@ -82,10 +90,20 @@ impl SpareImages {
                 continue;
             }
             let (need, changes) = tokio::sync::watch::channel(need);
-            let task =
-                self.tasks.spawn(keep(Arc::clone(engines), changes, Arc::clone(&self.turns)));
-            self.keepers.insert(id, Keeper { need, task });
+            let (turns, checked) = (Arc::clone(&self.turns), Arc::default());
+            let work = keep(Arc::clone(engines), changes, turns, Arc::clone(&checked));
+            self.keepers.insert(id, Keeper { need, checked, task: self.tasks.spawn(work) });
         }
+    }
+
+    /// The standby hosts that may still be getting an image. A planned move waits for that while the services run.
+    pub(super) fn awaited_hosts(&self) -> BTreeSet<String> {
+        let mut hosts = BTreeSet::new();
+        for keeper in self.keepers.values() {
+            let (need, checked) = (keeper.need.borrow(), keeper.checked.lock());
+            hosts.extend(need.standbys.keys().filter(|host| !checked.contains(*host)).cloned());
+        }
+        hosts
     }
 }
 
@@ -114,7 +132,15 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
             .filter(|service| service.one_off_of.is_none() && runs(&service.image))
         {
             let new = || Need { image: service.image.clone(), ..Need::default() };
-            needs.entry(service.image.id.clone()).or_insert_with(new);
+            let need = needs.entry(service.image.id.clone()).or_insert_with(new);
+            let standby = state.standby(name).into_iter();
+            for Machine { name: host, .. } in
+                standby.flat_map(|own| own.standby.iter().chain(&own.candidate))
+            {
+                if is_up(host) && !is_other(host) {
+                    need.standbys.insert(host.clone(), state.hosts[host].image_removals);
+                }
+            }
             scarce.insert(&service.image.id);
         }
         let assignments = state.assignments.get(name).into_iter().flatten();
@@ -140,7 +166,7 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
             need.users.insert(host);
         }
     }
-    needs.retain(|id, Need { image, users, candidates }| {
+    needs.retain(|id, Need { image, users, candidates, standbys }| {
         // No host has pulled this variant, so none could give it.
         if image.digest.is_some() && users.is_empty() && is_other(&image.source) {
             return false;
@@ -155,7 +181,8 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
         if !is_up(&image.source) {
             image.source.clear();
         }
-        !id.is_empty() && users.len() < HOLDERS && !candidates.is_empty()
+        standbys.retain(|host, _| !users.contains(host));
+        !id.is_empty() && (users.len() < HOLDERS && !candidates.is_empty() || !standbys.is_empty())
     });
     needs
 }
@@ -164,12 +191,13 @@ async fn keep(
     engines: Arc<dyn Engines>,
     mut changes: tokio::sync::watch::Receiver<Need>,
     turns: Arc<Semaphore>,
+    checked: Arc<Mutex<BTreeSet<String>>>,
 ) {
     let mut next_pause = PAUSE_MIN;
     loop {
         let turn = turns.acquire().await;
         let need = changes.borrow_and_update().clone();
-        let pause = match Box::pin(complete(&*engines, &need)).await {
+        let pause = match Box::pin(supply(&*engines, &need)).await {
             Ok(()) => {
                 next_pause = PAUSE_MIN;
                 PAUSE_MAX
@@ -183,11 +211,30 @@ async fn keep(
             }
         };
         drop(turn);
+        *checked.lock() = need.standbys.into_keys().collect();
         tokio::select! {
             () = sleep(pause) => {}
             Ok(()) = changes.changed() => {}
         }
     }
+}
+
+/// Gives an image to the standby hosts first, and then to other hosts.
+async fn supply(engines: &dyn Engines, need: &Need) -> Result<(), ImageError> {
+    let others = need.candidates.iter().map(|(host, _)| host);
+    let sources: Vec<_> = need.users.iter().chain(others).cloned().collect();
+
+    let mut result = Ok(());
+    for host in need.standbys.keys() {
+        let supplied = async {
+            if images::locate(&engines.connect(host).await?, &need.image).await?.is_none() {
+                images::deliver(engines, &need.image, host, &sources).await?;
+            }
+            Ok(())
+        };
+        result = result.and(supplied.await.map_err(|error: ImageError| error.on(host)));
+    }
+    result.and(Box::pin(complete(engines, need)).await)
 }
 
 /// Copies an image until enough hosts have it.

@@ -165,6 +165,8 @@ pub struct Inspection {
     pub user_range: Option<UserRange>,
     /// Whether the agent can read [`Request::Upload`].
     pub takes_uploads: bool,
+    /// Whether it is among the data of a project with `x-standby`. Deleting the Engine's volume deletes no data then.
+    pub has_standby: bool,
 }
 
 async fn send_frame(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 use super::checkouts::{self, Deployed, KeptModes};
 use super::refusal::{Refusal, refuse};
 use super::release::fallback;
-use super::{history, home};
+use super::{history, home, shared_volumes};
 
 /// A project after a command.
 pub struct Changed {
@@ -38,6 +38,13 @@ pub struct Given<'a> {
     pub blob: &'a dyn Fn(&str) -> Option<Raw>,
 }
 
+impl Given<'_> {
+    /// Returns a blob that the command brings, or else a stored one.
+    fn blob_among(&self, brought: &BTreeMap<String, Raw>, id: &str) -> Option<Raw> {
+        brought.get(id).cloned().or_else(|| (self.blob)(id))
+    }
+}
+
 /// Applies a command to the project `name`.
 ///
 /// # Errors
@@ -52,11 +59,14 @@ pub fn apply(
     let owned = || {
         state.volumes.iter().filter(|(_, record)| record.project == name).map(|(volume, _)| volume)
     };
+    let owns_volumes = owned().next().is_some();
     let mut project = match (state.projects.get(name), change) {
         (Some(project), _) => project.clone(),
         (None, Change::Up(_)) => given.first.clone(),
         // The volumes outlive a project, and `down -v` still deletes them.
-        (None, Change::Down { volumes: true, .. }) if owned().next().is_some() => {
+        (None, Change::Down { volumes: true, .. })
+            if owns_volumes || state.standby(name).is_some() =>
+        {
             given.first.clone()
         }
         (None, _) => return Err(Refusal::NotFound(format!("there is no project {name}"))),
@@ -87,10 +97,15 @@ pub fn apply(
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Scale(_) => {
             command(&mut project, change)?;
         }
+        // With a standby, the leader changes the home host when the data is there.
+        Change::Home(host) if state.standby(name).is_some() => {
+            home::set(state, &mut project.clone(), host)?;
+        }
         Change::Home(host) => {
             home::set(state, &mut project, host)?;
             blobs = home::move_originals(&mut project, &home::lasting(state, name), given);
         }
+        Change::Failover { .. } => {}
         Change::Remove { services, volumes } => {
             project.services.retain(|name, _| !services.contains(name));
             project.purged.extend(services.iter().filter(|_| *volumes).cloned());
@@ -100,16 +115,16 @@ pub fn apply(
             for volume in owned() {
                 project.volumes.entry(volume.clone()).or_default();
             }
-            project
-                .volumes
-                .retain(|volume, _| only.as_ref().is_none_or(|only| only.contains(volume)));
+            if let Some(only) = only {
+                project.volumes.retain(|volume, _| only.contains(volume));
+            }
         }
     }
+    shared_volumes::review(state, name, &mut project, |id| given.blob_among(&blobs, id));
     super::release::begin(state.projects.get(name), &mut project, change);
     super::held_files::hold((state.projects.get(name), &mut project), change, &mut blobs, given);
     if !project.is_ending {
-        let blob = |id: &str| blobs.get(id).cloned().or_else(|| (given.blob)(id));
-        super::copy_volumes::inherit(state, name, &mut project, blob);
+        super::copy_volumes::inherit(state, name, &mut project, |id| given.blob_among(&blobs, id));
         tidy(state, name, &mut project);
     }
     if matches!(change, Change::Up(_) | Change::Scale(_) | Change::Rollback(_)) {
@@ -162,6 +177,7 @@ fn command(project: &mut Project, change: &Change) -> Result<(), Refusal> {
         Change::Up(_)
         | Change::Rollback(_)
         | Change::Home(_)
+        | Change::Failover { .. }
         | Change::Remove { .. }
         | Change::Down { .. } => Ok(()),
     }
@@ -240,6 +256,7 @@ fn up(
 ) -> Result<BTreeMap<String, Raw>, Refusal> {
     let (revision, mut blobs) = (project.revision, BTreeMap::new());
     project.services.retain(|name, _| !deployment.orphans.contains(name));
+    project.volumes.extend(deployment.volumes.clone());
     for (name, Definition { service, template, credentials }) in &deployment.services {
         let old = project.services.remove(name);
         let mut new = match &old {
@@ -256,6 +273,9 @@ fn up(
                     blobs.insert(id.clone(), raw);
                     id
                 };
+                // The comparison with the old version needs this now.
+                let mut service = service.clone();
+                shared_volumes::imply_singleton(&mut service, template, &project.volumes);
                 let raw = Raw::of(templates.get(name).unwrap_or(template));
                 if raw.0.len() > TEMPLATE_BYTES_MAX {
                     return refuse(format!(
@@ -267,7 +287,7 @@ fn up(
                 let (restarted, recreated) =
                     old.as_ref().map_or((0, 0), |service| (service.restarted, service.recreated));
                 let routes = with_blobs(&service.routes, deployment, &project.salt, &mut blobs)?;
-                Service { routes, template, credentials, restarted, recreated, ..service.clone() }
+                Service { routes, template, credentials, restarted, recreated, ..service }
             }
         };
         if let Some(old) = &old {
@@ -301,7 +321,6 @@ fn up(
     }
     project.config_files.clone_from(&deployment.config_files);
     project.networks.extend(deployment.networks.clone());
-    project.volumes.extend(deployment.volumes.clone());
     if let Some(host) = &deployment.take_over {
         project.taken_over = Some(host.clone());
     }

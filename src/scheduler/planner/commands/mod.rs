@@ -15,6 +15,7 @@ mod refusal;
 mod release;
 mod rollback_effects;
 mod route_changes;
+mod shared_volumes;
 mod variables;
 
 pub use brought_home::assume_brought_home;
@@ -27,4 +28,5 @@ pub use refusal::Refusal;
 pub(crate) use refusal::refuse;
 pub use rollback_effects::rollback_effects;
 pub use route_changes::route_changes;
+pub use shared_volumes::with_implied_singletons;
 pub use variables::LostVariables;

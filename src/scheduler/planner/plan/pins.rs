@@ -67,7 +67,12 @@ pub(super) fn volumes<'a>(
     service: &'a Service,
 ) -> impl Iterator<Item = &'a str> + use<'a> {
     let known = &view.project.volumes;
-    let is_local = |name: &&String| known.get(*name).is_none_or(|volume| !volume.is_remote);
+    // The record of a standby says where its volumes are.
+    let standby = view.state.standby(view.name);
+    let is_local = move |name: &&String| {
+        known.get(*name).is_none_or(|volume| !volume.is_remote)
+            && standby.is_none_or(|standby| !standby.has_volume(name))
+    };
     service.placement.volumes.iter().filter(is_local).map(String::as_str)
 }
 
@@ -106,6 +111,14 @@ fn demanded_host<'a>(
 ) -> Result<Option<Demanded<'a>>, PinReason<'a>> {
     let mut demands: Vec<Demanded<'a>> = Vec::new();
     for &(name, service) in group {
+        if let Some(standby) = view.state.standby(view.name).filter(|own| own.is_user(name)) {
+            let host = standby.active.name.as_str();
+            if view.state.standing_of(&standby.active) == Standing::Removed {
+                return Err(PinReason::LostStandby(host));
+            }
+            demands.push((host, PinReason::Standby(host)));
+        }
+
         // A group has only one host, so the first copy stands for all.
         let own = copy_pins::volumes(view, service, 1).filter(|_| is_together);
         for volume in volumes(view, service).chain(own) {

@@ -15,6 +15,7 @@ use super::rebalance::{Round, undo_failed_moves};
 use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
 use super::scaling::follow_demands;
 use super::service::ServicePlanner;
+use super::standby;
 use super::update_outcome::{complete, note_failures, roll_back};
 use super::view::PlanningView;
 use super::volumes::{delays_end, hold};
@@ -79,7 +80,8 @@ fn plan_project<'a>(
             newest::follow(view, name, service, draft);
         }
         draft.plan.progress.is_busy |= !gone.is_empty();
-        if view.staying.is_empty() && view.leaving.is_empty() && !delays_end(view, draft) {
+        let is_empty = view.staying.is_empty() && view.leaving.is_empty();
+        if is_empty && !delays_end(view, draft) && !standby::explain(view, draft) {
             end(view, draft);
         }
         return;
@@ -92,7 +94,7 @@ fn plan_project<'a>(
         services.sort_by_cached_key(|(name, _)| places.get(name.as_str()).copied());
     }
     for (name, service) in services {
-        if hold(view, (name, service), draft) {
+        if hold(view, (name, service), draft) || standby::hold(view, name, draft) {
             newest::follow(view, name, service, draft);
             continue;
         }
@@ -119,6 +121,7 @@ fn plan_project<'a>(
     follow_demands(view, draft);
     forget_schedules(view, draft);
     take_over(view, draft);
+    standby::explain(view, draft);
     let mut placed = view.staying.values().flatten();
     let is_working = placed.any(|copy| {
         copy.standing == Standing::Up && !copy.is_order_done() && copy.instance.run.is_none()

@@ -52,6 +52,11 @@ impl Updater<'_, '_> {
             is_singleton: service.is_singleton,
             restart: service.restart,
             stop_seconds: service.stop_seconds,
+            uses_standby: self
+                .view
+                .state
+                .standby(self.view.name)
+                .is_some_and(|standby| standby.is_user(self.name)),
             counts_connections: service
                 .upkeep
                 .autoscale

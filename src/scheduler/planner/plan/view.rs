@@ -285,6 +285,11 @@ impl<'a> PlanningView<'a> {
 
     /// Why a container can't be created anew on another host.
     pub(super) fn own_data(&self, service: &'a Service, placed: &Placed<'a>) -> Option<&'a str> {
+        // A standby takes the anonymous volumes and the paths along.
+        if self.state.standby(self.name).is_some_and(|own| own.is_user(&placed.instance.service)) {
+            return None;
+        }
+
         // One that was never ordered to start has no data, unless it has replaced another one.
         let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
         let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);

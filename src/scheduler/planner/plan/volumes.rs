@@ -366,7 +366,7 @@ pub(super) fn make_way(placed: &Placed<'_>, draft: &mut Draft<'_>) {
     }
 }
 
-fn vacate(placed: &Placed<'_>, draft: &mut Draft<'_>) {
+pub(super) fn vacate(placed: &Placed<'_>, draft: &mut Draft<'_>) {
     let instance = placed.instance;
     if matches!(instance.wanted, Wanted::Stop | Wanted::Keep) && !instance.options.vacates {
         draft.edit_and_store(placed, |next| next.options.vacates = true);

@@ -17,6 +17,10 @@ pub(crate) enum Cause<'a> {
     StopCommand,
     #[error("for {}", Awaited::Transfer(.0))]
     Transfer(&'a Transfer),
+    #[error("for {}", Awaited::StandbyConversion)]
+    StandbyConversion,
+    #[error("for {}", Awaited::StandbyMove)]
+    StandbyMove,
     #[error("a command restarts it")]
     RestartCommand,
     #[error("it restarts with a dependency")]

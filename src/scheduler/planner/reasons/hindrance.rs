@@ -36,6 +36,12 @@ pub(crate) enum Awaited<'a> {
     FailedDependency(DependencyFailure<'a>),
     #[error("the {} of volume {}", .0.kind, .0.names())]
     Transfer(&'a Transfer),
+    #[error("the conversion of its data by x-standby")]
+    StandbyConversion,
+    #[error("the planned move to the standby host")]
+    StandbyMove,
+    #[error("{0} to open its data")]
+    StandbyData(&'a str),
     #[error("{0} to have a primary")]
     Primary(&'a str),
     #[error("{0} to hand the role of the primary over")]

@@ -111,6 +111,12 @@ pub(crate) enum PinReason<'a> {
     /// The service is named only if its group has several.
     #[error("{} needs the home host {home}: {why}", .service.unwrap_or("it"))]
     Home { service: Option<&'a str>, home: &'a str, why: &'a str },
+    #[error("x-standby keeps its data on {0}")]
+    Standby(&'a str),
+    #[error(
+        "its data was on {0}, which has left the fleet; \"portolan status\" says whether the standby can take over"
+    )]
+    LostStandby(&'a str),
     #[error("{container} has data on {host}: {why}")]
     OwnData { container: &'a str, host: &'a str, why: &'a str },
     #[error("Docker Compose has run {service} on {host}")]

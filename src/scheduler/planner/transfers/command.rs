@@ -140,6 +140,15 @@ pub(super) fn check_volume(state: &State, name: &str) -> Result {
     if state.transfers.leftovers.values().map(BTreeSet::len).sum::<usize>() >= LEFTOVERS_MAX {
         return refuse(format!("{LEFTOVERS_MAX} volumes wait for their hosts to rename them"));
     }
+    for (project, standby) in &state.standbys {
+        let part = fleet_types::standby::Part::Volume(name.to_owned());
+        let is_converted = standby.conversion.as_ref().is_some_and(|own| own.parts.contains(&part));
+        if is_converted || standby.switch.is_some() && standby.parts.contains(&part) {
+            return refuse(format!(
+                "x-standby is moving the data of {project}; try again afterwards"
+            ));
+        }
+    }
     for (project, record) in &state.projects {
         match record.volumes.get(name) {
             Some(volume) if volume.is_remote => {
@@ -150,6 +159,19 @@ pub(super) fn check_volume(state: &State, name: &str) -> Result {
         }
     }
     Ok(())
+}
+
+/// Refuses to give a volume with a standby another host than `host`, or with `None` any other.
+fn check_standby(state: &State, volume: &str, host: Option<&String>) -> Result {
+    let mut standbys = state.standbys.iter();
+    match standbys.find(|(_, own)| own.has_volume(volume) && host != Some(&own.active.name)) {
+        Some((project, own)) => refuse(format!(
+            "x-standby keeps {volume} with all data of {project} on {}; \"portolan compose -p {project} home HOST\" \
+             moves that, and \"portolan compose -p {project} failover\" replaces a lost host",
+            own.active.name
+        )),
+        None => Ok(()),
+    }
 }
 
 fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
@@ -165,6 +187,11 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     let step = if kind == Kind::Restore { Step::Receiving } else { Step::Stopping };
     let mut transfer = Transfer { kind, volumes, step, replaces, ..Transfer::default() };
     let global = users(state, &transfer).into_iter().find(|user| user.is_global);
+    if kind == Kind::Move {
+        transfer.volumes.iter().try_for_each(|name| check_standby(state, name, None))?;
+    } else if let Some(host) = &host {
+        check_standby(state, &first, Some(host))?;
+    }
     transfer.from = match (&global, &host) {
         (Some(user), _) if kind == Kind::Move || host.is_none() => {
             let (name, advice) =
@@ -263,6 +290,7 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
 
 pub(super) fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
     check_volume(state, volume)?;
+    check_standby(state, volume, None)?;
     let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) else {
         return Err(Refusal::NotFound(format!("no service waits for a volume {volume}")));
     };

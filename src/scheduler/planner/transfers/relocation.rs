@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use fleet_types::api::{HomePath, Relocation};
+use fleet_types::standby::Standby;
 use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::volumes::{Intent, Kind, VolumeChange};
 use fleet_types::{DataHome, Project, Service, Standing, State};
@@ -29,6 +30,9 @@ pub fn relocation(
     given: &Given<'_>,
 ) -> Result<Relocation, Refusal> {
     let Some(before) = state.projects.get(name) else { return Ok(Relocation::default()) };
+    if let Some(standby) = state.standby(name) {
+        return Ok(beside_standby(before, &after.home, standby, given));
+    }
     let is_lost = state.has_lost_home(before);
     let from = Some(before.home.clone()).filter(|from| *from != after.home && !is_lost);
     let is_reachable = from.as_ref().is_some_and(|from| state.standing(from) == Standing::Up);
@@ -60,6 +64,27 @@ pub fn relocation(
     state.projects.insert(name.to_owned(), after.clone());
     add_volumes(&state, after, &before.home, &mut relocation)?;
     Ok(relocation)
+}
+
+/// A standby moves the data itself, so only the paths that services read are left to copy.
+fn beside_standby(project: &Project, to: &str, standby: &Standby, given: &Given<'_>) -> Relocation {
+    let from = Some(project.home.clone()).filter(|from| from != to);
+    let mut relocation = Relocation { is_reachable: from.is_some(), from, ..Relocation::default() };
+    if relocation.from.is_none() {
+        return relocation;
+    }
+
+    for (user, service) in project.services.iter().filter(|(_, service)| needs_home(service)) {
+        let template =
+            (given.blob)(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
+        for (path, _) in template.iter().flat_map(mounted_paths) {
+            if standby.other_paths.contains(path) {
+                relocation.paths.entry(path.to_owned()).or_default().users.insert(user.clone());
+            }
+        }
+    }
+    add_originals(project, given, &mut relocation);
+    relocation
 }
 
 /// Adds all paths that a project has ever written. A service that is not deployed now would start without its data at the

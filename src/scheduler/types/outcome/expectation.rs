@@ -57,7 +57,10 @@ impl Expectation {
             | Change::Restart(services)
             | Change::Remove { services, .. } => services.clone(),
             Change::Scale(counts) => counts.keys().cloned().collect(),
-            Change::Rollback(_) | Change::Home(_) | Change::Down { .. } => BTreeSet::new(),
+            Change::Rollback(_)
+            | Change::Home(_)
+            | Change::Failover { .. }
+            | Change::Down { .. } => BTreeSet::new(),
         };
         Self { services, ..Self::default() }
     }

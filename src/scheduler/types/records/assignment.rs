@@ -88,6 +88,9 @@ pub struct Report {
     pub replaced_path: Option<String>,
     /// Why the host can't carry out the order. It keeps trying.
     pub error: Option<String>,
+    /// Why the host doesn't create or start it yet. This is no failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<String>,
     /// The order that has failed with that error. Older agents don't report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_order: Option<u64>,

@@ -158,6 +158,9 @@ pub struct Spec {
     /// The ports to which the routes of its service lead. The host reports whether it listens on them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub route_ports: BTreeSet<u16>,
+    /// Whether it has data with `x-standby`. The host creates and starts it only while that data is open there.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_standby: bool,
 }
 
 /// The part of a container in an update, a move or a restart. It is empty at other times.

@@ -19,6 +19,7 @@
 //! | `incident/PROJECT` | [`Incidents`](crate::incidents::Incidents) | the leader | |
 //! | `volume/NAME` | [`VolumeHost`] | the leader, and commands for volumes | |
 //! | `transfer/all` | [`Transfers`](crate::volumes::Transfers) | an administrator, and the leader | |
+//! | `standby/`, `standby-report/` | see [`standby`](crate::standby) | | |
 //! | `lost/HOST` | [`Loss`] | the leader | |
 //! | `round` | nothing; it gets a new version with each write of the leader | the leader | |
 //! | `leader` | the leader's name, under its lease | the leader | |

@@ -131,6 +131,12 @@ pub struct Service {
     pub restart: Restart,
     /// Whether two copies must never run at the same time (`x-singleton`).
     pub is_singleton: bool,
+    /// Whether the server has set `is_singleton`, because the only replica writes to a remote volume.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_singleton_implied: bool,
+    /// Whether a replica may write to a remote volume beside its replacement (`x-singleton: false`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allows_several_writers: bool,
     /// The host names and paths under which the entry hosts serve it (`x-ingress`).
     pub routes: Vec<Route>,
     /// How long a container may take to stop, in seconds.
@@ -231,9 +237,14 @@ impl Service {
             .is_some_and(|dependency| dependency.condition == Condition::Completed)
     }
 
+    /// Whether its file has `x-singleton: true`.
+    pub fn is_declared_singleton(&self) -> bool {
+        self.is_singleton && !self.is_singleton_implied
+    }
+
     /// Takes a number of copies from `scale`, unless it can have only one.
     pub fn follow_scale(&mut self, replicas: u32) {
-        if self.container_name.is_none() && !self.is_singleton && self.cron.is_none() {
+        if self.container_name.is_none() && !self.is_declared_singleton() && self.cron.is_none() {
             self.replicas = self.upkeep.autoscale.map_or(replicas, |rule| rule.bound(replicas));
         }
     }
@@ -268,6 +279,7 @@ impl Service {
         let placement = &self.placement;
         let has_storage = self.has_volumes() || placement.stays.is_some();
         let own = [
+            (self.is_singleton_implied, "it is the only writer of a volume that all hosts reach"),
             (self.is_singleton, "it is a singleton"),
             (self.container_name.is_some(), "it has a container_name"),
             (has_storage && !self.shares_storage, "it has storage"),
@@ -403,6 +415,9 @@ pub struct Network {
 pub struct Volume {
     /// Whether it must exist already, and is never deleted.
     pub is_external: bool,
-    /// Whether its data is on a file server, so that every host can mount it.
+    /// Whether its data is on a file server, so that every host can mount it. `x-shared` declares that.
     pub is_remote: bool,
+    /// Whether a plugin provides it. The server sets this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_plugin: bool,
 }

@@ -1,0 +1,23 @@
+//! Decides about the standby of a project (pure). [`fleet_types::standby`] explains the terms, and has the invariants.
+//!
+//! | module | what it decides |
+//! |---|---|
+//! | `command` | the record after a command, or its refusal |
+//! | `parts` | which data of a project gets the standby |
+//! | `step` | the leader's next change of the record; start reading here |
+//! | `conversion` | how data moves in and out |
+//! | `hosts` | which host is the standby host |
+//! | `takeover` | planned moves and failovers |
+//!
+//! `plan/standby.rs` keeps the services on the active host, and stops them when a step needs that.
+
+mod command;
+mod conversion;
+mod hosts;
+mod parts;
+mod step;
+mod takeover;
+
+pub use command::{Commanded, apply, assume_done};
+pub use step::{Facts, Step, step, waits_for_time};
+pub(crate) use takeover::{Delay, delay_of_move, wants_move};

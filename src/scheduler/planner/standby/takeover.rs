@@ -1,0 +1,262 @@
+//! Makes the standby host the active one: in a planned move, or in a failover.
+
+use std::collections::BTreeSet;
+
+use fleet_types::limits::LEASE_TTL;
+use fleet_types::standby::{
+    Condition, Contact, ConversionStep, Direction, Failover, Machine, Part, SnapshotId, Standby,
+    Switch, SwitchStep, condition, report_with_snapshot,
+};
+use fleet_types::{Standing, State};
+
+use super::hosts;
+use super::step::Facts;
+use crate::plan::{have_users_stopped, running_task, stopping_time};
+
+/// How long the last snapshot of a planned move may take, in seconds. The services are down meanwhile.
+const FLUSHING_MAX: u64 = 120;
+/// The pause after a planned move has failed, in seconds. Each attempt stops the services.
+const MOVE_PAUSE: u64 = 120;
+
+/// Why a planned move has not begun.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Delay {
+    /// This ends by itself.
+    #[error("the standby, which {0}")]
+    Preparing(Condition),
+    #[error("{0} to get a recent snapshot")]
+    Seeding(String),
+    #[error("{0} to finish")]
+    Task(String),
+    #[error("the backup or the restore of its data")]
+    Transfer,
+    /// This needs a user.
+    #[error("the standby {0}")]
+    Blocked(Condition),
+    #[error("the standby host {0} is drained too, and no other host fits")]
+    AllDrained(String),
+}
+
+/// Whether a drain or a command asks for a planned move.
+pub(crate) fn wants_move(state: &State, record: &Standby) -> bool {
+    !record.parts.is_empty() && (record.wanted.is_some() || state.is_drained(&record.active.name))
+}
+
+/// Whether a backup or a restore has stopped services with data, or is about to.
+pub(super) fn has_transfer(state: &State, name: &str, record: &Standby) -> bool {
+    let is_used = |volume: &String| {
+        let part = Part::Volume(volume.clone());
+        record.parts.contains(&part) || record.users.values().any(|parts| parts.contains(&part))
+    };
+    state.transfers.open().any(|transfer| {
+        transfer.volumes.iter().any(is_used)
+            || record.users.keys().any(|service| transfer.names_service(name, service))
+    })
+}
+
+/// What a planned move waits for; `None` if it can begin.
+pub(crate) fn delay_of_move(state: &State, name: &str, record: &Standby) -> Option<Delay> {
+    let found = condition(state, name)?;
+    let is_blocked = matches!(found, Condition::Failed { .. } | Condition::HostError { .. });
+    if let Some(candidate) = record.candidate.as_ref().filter(|_| !is_blocked) {
+        return Some(Delay::Seeding(candidate.name.clone()));
+    }
+
+    match found {
+        Condition::Ready { host, .. } => match &record.wanted {
+            Some(wanted) if *wanted != host => Some(Delay::Seeding(wanted.clone())),
+            _ if state.is_drained(&host) => Some(Delay::AllDrained(host)),
+            _ if has_transfer(state, name, record) => Some(Delay::Transfer),
+            _ => running_task(state, name, record).map(Delay::Task),
+        },
+        Condition::Converting { .. }
+        | Condition::Moving { .. }
+        | Condition::Seeding { .. }
+        | Condition::Late { .. } => Some(Delay::Preparing(found)),
+        Condition::NoHost { .. } if record.misfit.is_none() => Some(Delay::Preparing(found)),
+        _ => Some(Delay::Blocked(found)),
+    }
+}
+
+/// Begins a planned move if one is wanted, and the services will be down only for seconds.
+pub(super) fn begin_move(state: &State, name: &str, record: &mut Standby, facts: &Facts) {
+    if !record.has_conversion_failed && state.now >= record.failed_at + MOVE_PAUSE {
+        record.failure = None;
+    }
+    if !wants_move(state, record) {
+        return;
+    }
+
+    match delay_of_move(state, name, record) {
+        None => {
+            let has_images =
+                record.standby.iter().all(|own| !facts.awaiting_images.contains(&own.name));
+            if has_images {
+                let (id, step) = (facts.random >> 11, SwitchStep::Stopping);
+                record.switch = Some(Switch { id, step, since: state.now });
+            }
+        }
+        // A drain goes on waiting, but a command must get an answer.
+        Some(Delay::Blocked(why @ Condition::Unfit { .. })) if record.wanted.is_some() => {
+            give_up(state, record, &format!("the standby {why}"));
+        }
+        Some(_) => {}
+    }
+}
+
+/// Takes a planned move further, while the active host is up.
+pub(super) fn follow_move(state: &State, name: &str, record: &mut Standby) {
+    let is_wanted = wants_move(state, record);
+    let standby = record.standby.clone().filter(|host| state.standing_of(host) == Standing::Up);
+    let (Some(standby), Some(switch)) = (standby, &mut record.switch) else {
+        return give_up(state, record, "the standby host is down");
+    };
+    let report = state.standby_report(name, &record.active);
+
+    match (switch.step, report.and_then(|report| report.flushed)) {
+        (SwitchStep::Flushing, Some((id, snapshot))) if id == switch.id => {
+            let former = take_over(record, standby, snapshot);
+            record.standby = Some(former);
+        }
+        (SwitchStep::Flushing, _) if state.now > switch.since + FLUSHING_MAX => {
+            let error = report.and_then(|report| report.error.as_deref());
+            give_up(state, record, error.unwrap_or("the last snapshot takes too long"));
+        }
+        (SwitchStep::Flushing, _) => {}
+        (SwitchStep::Stopping, _) if !is_wanted => record.switch = None,
+        (SwitchStep::Stopping, _) => {
+            let users: BTreeSet<_> = record.users.keys().cloned().collect();
+            if have_users_stopped(state, name, &users) {
+                switch.step = SwitchStep::Flushing;
+                switch.since = state.now;
+            } else if state.now > switch.since + stopping_time(state, name) {
+                give_up(state, record, "the services don't stop");
+            }
+        }
+    }
+}
+
+fn give_up(state: &State, record: &mut Standby, why: &str) {
+    let active = &record.active.name;
+    record.failure =
+        Some(format!("the planned move was given up, and the data stays on {active}: {why}"));
+    record.failed_at = state.now;
+    record.switch = None;
+    record.wanted = None;
+}
+
+/// Begins the next epoch, and returns the former active host.
+fn take_over(record: &mut Standby, successor: Machine, base: SnapshotId) -> Machine {
+    record.epoch += 1;
+    record.generation += 1;
+    record.base = Some(base);
+    record.released.extend(record.candidate.take());
+    record.standby = None;
+    record.misfit = None;
+    record.switch = None;
+    record.conversion = None;
+    record.wanted.take_if(|wanted| *wanted == successor.name);
+    record.is_failover_confirmed = false;
+    record.failure = None;
+    record.has_conversion_failed = false;
+
+    std::mem::replace(&mut record.active, successor)
+}
+
+/// Fails over if that is safe and allowed.
+pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standby) {
+    if record.switch.is_some() {
+        return give_up(state, record, "that host is down");
+    }
+
+    // A standby host that is only down may have the later snapshot, so it is not given up for a candidate.
+    let has_no_standby =
+        record.standby.iter().all(|own| state.standing_of(own) == Standing::Removed);
+    let candidate = record.candidate.as_ref();
+    if has_no_standby
+        && candidate.is_some_and(|own| report_with_snapshot(state, name, own).is_some())
+    {
+        return hosts::promote(record);
+    }
+
+    if has_no_standby && state.standing_of(&record.active) == Standing::Removed {
+        return lose_all(state, record);
+    }
+
+    if let Some((standby, newest, as_of_ms)) = successor(state, name, record) {
+        let was_confirmed = record.is_failover_confirmed;
+        let to = standby.name.clone();
+        let former = take_over(record, standby, newest);
+        let from = former.name.clone();
+        record.failover = Some(Failover { from, to, at: state.now, as_of_ms, was_confirmed });
+        record.wanted = None;
+        record.released.push(former);
+    }
+}
+
+/// The host that may take over now, with its newest snapshot and the time of that data.
+fn successor(state: &State, name: &str, record: &Standby) -> Option<(Machine, SnapshotId, u64)> {
+    let standby = record.standby.as_ref()?;
+    let report = report_with_snapshot(state, name, standby)?;
+    let (newest, as_of_ms) = report.newest.filter(|(newest, _)| record.counts(*newest))?;
+
+    // On the way out, the lost host's plain copy may be the truth already. Only a user can give that up.
+    let is_leaving = record.conversion.as_ref().is_some_and(|conversion| {
+        conversion.direction != Direction::In && conversion.step == ConversionStep::Switching
+    });
+    let is_allowed = matches!(condition(state, name), Some(Condition::FailingOver { .. }))
+        && (record.is_failover_confirmed || !is_leaving);
+    let standing = state.standing_of(&record.active);
+    if !is_allowed || standing == Standing::Down && !record.is_failover_confirmed {
+        return None;
+    }
+
+    // With `max_loss`, even a command waits until the host has fenced itself. Its lease has outlasted its last renewal.
+    if record.rule.max_loss_ms.is_some() {
+        let down_for = state.down_for.get(&record.active.name).copied().unwrap_or_default();
+        let has_no_lease =
+            standing == Standing::Removed || down_for + LEASE_TTL * 2 >= record.rule.after();
+        if !has_no_lease || !matches!(report.contact, Contact::Gone | Contact::Unattended) {
+            return None;
+        }
+    }
+    Some((standby.clone(), newest, as_of_ms))
+}
+
+/// All hosts with the data have left the fleet. The project then waits for a restore, as one without a standby does.
+fn lose_all(state: &State, record: &mut Standby) {
+    if record.parts.is_empty() && record.has_conversion_failed {
+        return;
+    }
+
+    record.parts.clear();
+    record.released.extend(record.candidate.take());
+    record.standby = None;
+    record.wanted = None;
+    record.failure = Some(
+        "all hosts with its data have left the cluster. Restore a backup; then \"compose up --convert\" makes a new standby"
+            .to_owned(),
+    );
+    record.has_conversion_failed = true;
+    record.failed_at = state.now;
+}
+
+/// A restore of the store may bring back an earlier epoch. The host that has gone on with the data stays the active one.
+pub(super) fn adopt_later_epoch(state: &State, name: &str, record: &mut Standby) -> bool {
+    let reports = state.standby_reports.get(name).into_iter().flatten();
+    let epochs = reports.filter(|(_, report)| report.id == record.id);
+    let latest = epochs.filter_map(|(host, report)| Some((report.live_epoch?, host))).max();
+    let Some((epoch, host)) = latest.filter(|(epoch, _)| *epoch > record.epoch) else {
+        return false;
+    };
+    let Some(own) = state.hosts.get(host) else { return false };
+
+    let successor = Machine { name: host.clone(), id: own.id.clone() };
+    let standby = record.standby.clone();
+    let former = take_over(record, successor.clone(), SnapshotId::default());
+    record.epoch = epoch;
+    record.base = None;
+    record.released.extend(standby.into_iter().chain([former]));
+    record.released.retain(|released| *released != successor);
+    true
+}

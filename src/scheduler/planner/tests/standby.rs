@@ -1,0 +1,527 @@
+//! `x-standby`, with hosts that do at once what the record asks.
+
+use fleet_types::api::{Change, Deployment};
+use fleet_types::standby::{
+    Condition, Contact, ConversionStep, Manual, Part, Rule, SnapshotId, Standby, StandbyReport,
+    Support, SwitchStep, condition,
+};
+use fleet_types::template::NamedVolume;
+use fleet_types::volumes::{Intent, Kind, VolumeChange};
+use fleet_types::{Project, Standing, Wanted};
+use record::Raw;
+use serde_json::json;
+
+use crate::commands::{self, Given};
+use crate::standby::{self, Facts};
+use crate::testing::{Fleet, on};
+
+/// A fleet with the project `p`.
+struct Case {
+    fleet: Fleet,
+    /// Why the next copy fails.
+    copy_error: Option<&'static str>,
+    /// The host that gets no snapshot.
+    starved: &'static str,
+    /// Whether the last snapshot of a planned move arrives.
+    flushes: bool,
+}
+
+fn automatic() -> Rule {
+    Rule { max_loss_ms: Some(30_000), ..Rule::default() }
+}
+
+/// A database with a named volume, uploads in a bind mount, a cache in an image's volume, and a service without data.
+fn deployment(rule: Option<Rule>) -> Deployment {
+    let Change::Up(deployment) = Fleet::deployment(&json!({
+        "db": {"placement": {"volumes": ["p_data"]}},
+        "files": {"placement": {"home": "mounts ./uploads"}},
+        "cache": {"image": {"volumes": ["/data"]}, "placement": {"stays": "its image", "stays_for": "anonymous"}},
+        "web": {"replicas": 3},
+    })) else {
+        unreachable!()
+    };
+
+    let mut deployment = Deployment { standby: rule, knows_standby: true, ..*deployment };
+    deployment.config_files = vec!["/srv/p/compose.yaml".to_owned()];
+    bind(&mut deployment, "db", &["p_data:/db:rw"]);
+    bind(
+        &mut deployment,
+        "files",
+        &["/srv/p/uploads:/up:rw", "/srv/p/uploads/a:/a:rw", "/opt/keys:/k:ro"],
+    );
+    volume(&mut deployment).labels.insert("a".to_owned(), "b".to_owned());
+    deployment
+}
+
+fn bind(deployment: &mut Deployment, service: &str, binds: &[&str]) {
+    let request = &mut deployment.services.get_mut(service).unwrap().template.request;
+    request.insert("HostConfig".to_owned(), json!({"Binds": binds}));
+}
+
+fn volume(deployment: &mut Deployment) -> &mut NamedVolume {
+    let volumes = &mut deployment.services.get_mut("db").unwrap().template.volumes;
+    volumes.entry("p_data".to_owned()).or_default()
+}
+
+fn up(deployment: Deployment) -> Change {
+    Change::Up(Box::new(deployment))
+}
+
+fn converting(rule: Option<Rule>) -> Change {
+    up(Deployment { converts_standby: true, ..deployment(rule) })
+}
+
+impl Case {
+    fn new(hosts: usize) -> Self {
+        let mut fleet = Fleet::new(hosts);
+        for host in fleet.state.hosts.values_mut() {
+            host.standby = Some(Support::default());
+        }
+        Self { fleet, copy_error: None, starved: "", flushes: true }
+    }
+
+    fn with(rule: Rule) -> Self {
+        let mut case = Self::new(3);
+        case.send(&up(deployment(Some(rule)))).unwrap();
+        case
+    }
+
+    /// Stores a command as a server does, and returns its warnings.
+    fn submit(&mut self, change: &Change) -> Result<Vec<String>, String> {
+        let Fleet { state, blobs, .. } = &mut self.fleet;
+        let home = state.standby("p").map_or("h1".to_owned(), |own| own.active.name.clone());
+        let salt = format!("salt {}", blobs.len());
+        let first = Project { home_id: Some(home.clone()), home, salt, ..Project::default() };
+        let given = Given { first, now: 0, blob: &|id| blobs.get(id).cloned() };
+        let changed = commands::apply(state, "p", change, &given).map_err(|why| why.to_string())?;
+
+        blobs.extend(changed.blobs);
+        let blob = |id: &str| -> Option<Raw> { blobs.get(id).cloned() };
+        let commanded = standby::apply(state, ("p", &changed.project), change, &blob);
+        let commanded = commanded.map_err(|why| why.to_string())?;
+        state.projects.insert("p".to_owned(), changed.project);
+        state.standbys.extend(commanded.record.map(|record| ("p".to_owned(), record)));
+        self.fleet.steps.clear();
+        Ok(commanded.warnings)
+    }
+
+    fn send(&mut self, change: &Change) -> Result<Vec<String>, String> {
+        let warnings = self.submit(change)?;
+        self.settle();
+        Ok(warnings)
+    }
+
+    fn settle(&mut self) {
+        for _ in 0..200 {
+            self.fleet.seed += 1;
+            let facts = Facts { random: self.fleet.seed << 11, ..Facts::default() };
+            if let Some(step) = standby::step(&self.fleet.state, "p", &facts) {
+                step.apply_to(&mut self.fleet.state, "p");
+            } else if !self.fleet.step() && !self.answer() {
+                return;
+            }
+        }
+        panic!("the steps never end: {:?}", self.fleet.state.standbys);
+    }
+
+    /// Writes the reports of the hosts that are up. Returns whether one has changed.
+    fn answer(&mut self) -> bool {
+        let state = &mut self.fleet.state;
+        let Some(record) = state.standbys.get("p").cloned() else { return false };
+        let before = state.standby_reports.clone();
+        let hears = state.live.contains(&record.active.name);
+        let snapshot = SnapshotId { epoch: record.epoch, at_ms: 7000 };
+
+        for host in state.live.clone() {
+            let reports = state.standby_reports.entry("p".to_owned()).or_default();
+            let report = reports.entry(host.clone()).or_default();
+            (report.id, report.revision) = (record.id, record.revision);
+            if host == record.active.name {
+                report.is_candidate_recent = true;
+                report.flushed = record.switch.as_ref().and_then(|switch| {
+                    (switch.step == SwitchStep::Flushing && self.flushes)
+                        .then_some((switch.id, snapshot))
+                });
+                match record.conversion.as_ref().map(|own| (own.id, own.step)) {
+                    Some((id, ConversionStep::Copying)) => {
+                        report.copied =
+                            Some((id, self.copy_error.map_or(Ok(()), |why| Err(why.into()))));
+                    }
+                    Some((id, ConversionStep::Switching)) => report.converted = Some(id),
+                    _ => {}
+                }
+            } else if hears {
+                report.has_snapshot = host != self.starved;
+                report.generation = record.generation;
+                report.armed = Some(5);
+                report.contact = Contact::Heard;
+                report.newest = Some((snapshot, 9000));
+            }
+        }
+        before != state.standby_reports
+    }
+
+    fn record(&self) -> &Standby {
+        &self.fleet.state.standbys["p"]
+    }
+
+    fn report(&mut self, host: &str) -> &mut StandbyReport {
+        self.fleet.state.standby_reports.get_mut("p").unwrap().get_mut(host).unwrap()
+    }
+
+    fn condition(&self) -> Condition {
+        condition(&self.fleet.state, "p").unwrap()
+    }
+
+    /// The active host, the standby host, and the hosts of the services with data.
+    fn roles(&self) -> String {
+        let record = self.record();
+        let standby = record.standby.as_ref().map_or("none", |host| &host.name);
+        let services = ["db", "files", "cache"].map(|service| self.fleet.hosts(service));
+        format!("{} {standby}: {}", record.active.name, services.join(" "))
+    }
+
+    /// The host has been gone for so many seconds, and h2 says this of it.
+    fn lose(&mut self, host: &str, seconds: u64, contact: Contact) {
+        self.report("h2").contact = contact;
+        self.fleet.cut(&[host], seconds);
+        self.settle();
+    }
+
+    fn set_drained(&mut self, host: &str) {
+        self.fleet.state.settings.entry(host.to_owned()).or_default().is_drained = true;
+        self.fleet.steps.clear();
+        self.settle();
+    }
+}
+
+#[test]
+fn a_new_project_gets_a_standby_for_all_its_data_before_any_container_starts() {
+    let mut case = Case::new(3);
+    case.submit(&up(deployment(Some(automatic())))).unwrap();
+    case.fleet.settle();
+    assert_eq!(["db", "files", "cache"].map(|own| case.fleet.hosts(own)), ["", "", ""]);
+    assert!(case.fleet.progress().is_busy);
+
+    case.settle();
+    assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+    assert_eq!(case.fleet.hosts("web"), "h1 h2 h3");
+    let parts: Vec<_> = case.record().parts.iter().map(Part::to_string).collect();
+    assert_eq!(parts, ["volume p_data", "/srv/p/uploads", "the anonymous volumes of cache"]);
+    assert_eq!(Vec::from_iter(&case.record().other_paths), ["/opt/keys"]);
+    assert_eq!(case.fleet.state.volumes["p_data"].host, "h1");
+    assert!(!case.condition().is_problem() && !case.fleet.progress().is_busy);
+
+    // The same files again wake no host.
+    let before = case.record().clone();
+    case.send(&up(deployment(Some(automatic())))).unwrap();
+    assert_eq!(*case.record(), before);
+}
+
+#[test]
+fn existing_data_moves_in_and_out_only_with_convert_and_while_its_services_are_stopped() {
+    let mut case = Case::new(3);
+    case.send(&up(deployment(None))).unwrap();
+    assert!(case.fleet.state.standbys.is_empty());
+
+    assert!(case.send(&up(deployment(Some(automatic())))).unwrap_err().contains("--convert"));
+    case.send(&converting(Some(automatic()))).unwrap();
+    assert_eq!(case.fleet.ordered(Wanted::Stop), ["cache-1 db-1 files-1"]);
+    assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+
+    // An older command line neither ends the standby nor fails.
+    case.send(&up(Deployment { knows_standby: false, converts_standby: true, ..deployment(None) }))
+        .unwrap();
+    assert_eq!(case.record().parts.len(), 3);
+
+    assert!(case.send(&up(deployment(None))).unwrap_err().contains("--convert"));
+    case.send(&converting(None)).unwrap();
+    assert_eq!(case.fleet.ordered(Wanted::Stop), ["cache-1 db-1 files-1"]);
+    assert!(case.fleet.state.standbys.is_empty());
+    assert!(!case.fleet.state.assignments["p"]["h1"].instances["p-db-1"].spec.uses_standby);
+}
+
+#[test]
+fn after_a_failed_conversion_the_services_run_on_their_plain_data() {
+    let mut case = Case::new(3);
+    case.send(&up(deployment(None))).unwrap();
+    case.copy_error = Some("the disk is full");
+    case.send(&converting(Some(automatic()))).unwrap();
+
+    let db = &case.fleet.state.assignments["p"]["h1"].instances["p-db-1"];
+    assert_eq!((db.wanted, db.spec.uses_standby), (Wanted::Run, false));
+    assert!(case.fleet.progress().errors.first().unwrap().ends_with("the disk is full"));
+    assert!(matches!(case.condition(), Condition::Failed { .. }));
+
+    case.copy_error = None;
+    case.send(&converting(Some(automatic()))).unwrap();
+    assert!(!case.condition().is_problem() && case.fleet.progress().errors.is_empty());
+}
+
+#[test]
+fn what_a_standby_cannot_keep_is_refused_with_the_reason() {
+    let cases: [(fn(&mut Deployment), &str); 9] = [
+        (|own| volume(own).is_external = true, "it is external"),
+        (|own| volume(own).driver = "nas".to_owned(), "x-shared"),
+        (|own| drop(volume(own).options.insert("size".into(), "1G".into())), "driver_opts"),
+        (|own| bind(own, "files", &["/:/host:rw"]), "belongs to the host"),
+        (|own| bind(own, "files", &["/etc/passwd:/p:rw"]), "belongs to the host"),
+        (|own| bind(own, "files", &["/srv/p:/app:rw"]), "contains the Compose file"),
+        (|own| own.take_over = Some("h1".to_owned()), "Docker Compose still runs"),
+        (|own| own.standby.as_mut().unwrap().after_ms = 1000, "out of range"),
+        (
+            |own| {
+                bind(own, "web", &["/srv/p/uploads:/up:ro"]);
+                own.services.get_mut("web").unwrap().service.is_global = true;
+            },
+            "web is global",
+        ),
+    ];
+    for (change, reason) in cases {
+        let mut wanted = deployment(Some(automatic()));
+        change(&mut wanted);
+        let refusal = Case::new(3).send(&up(wanted)).unwrap_err();
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+
+    let mut case = Case::new(3);
+    let obstacle = Some("it lacks the program btrfs".to_owned());
+    case.fleet.state.hosts.get_mut("h1").unwrap().standby =
+        Some(Support { obstacle, root: (0, 0) });
+    let refusal = case.send(&up(deployment(Some(automatic())))).unwrap_err();
+    assert!(refusal.ends_with("it lacks the program btrfs"), "{refusal}");
+}
+
+#[test]
+fn the_standby_host_has_to_fit() {
+    let constraints = serde_json::from_value::<Vec<_>>(on("h3")).unwrap();
+    assert_eq!(Case::with(Rule { constraints, ..automatic() }).roles(), "h1 h3: h1 h1 h1");
+
+    let mut case = Case::new(3);
+    case.fleet.state.hosts.get_mut("h2").unwrap().standby = None;
+    case.fleet.state.hosts.get_mut("h3").unwrap().standby =
+        Some(Support { obstacle: None, root: (9, 9) });
+    case.send(&up(deployment(Some(automatic())))).unwrap();
+    let sentence = case.condition().to_string();
+    assert!(
+        sentence.contains("h2: it runs an earlier release") && sentence.contains("h3: its Engine"),
+        "{sentence}"
+    );
+
+    let mut case = Case::new(3);
+    case.fleet.state.hosts.get_mut("h2").unwrap().capacity.memory = 1 << 30;
+    let mut large = deployment(Some(automatic()));
+    large.services.get_mut("db").unwrap().service.placement.reserved.memory = 2 << 30;
+    case.send(&up(large)).unwrap();
+    assert_eq!(case.roles(), "h1 h3: h1 h1 h1");
+}
+
+#[test]
+fn a_drain_moves_the_data_only_after_the_last_snapshot_has_arrived() {
+    let mut case = Case::with(Rule::default());
+    case.flushes = false;
+    case.set_drained("h1");
+    assert_eq!(case.fleet.ordered(Wanted::Stop), ["cache-1 db-1 files-1"]);
+    assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+    assert!(case.fleet.progress().is_busy && case.fleet.progress().stuck.is_empty());
+
+    // The services start again where they were, and the move is repeated later.
+    case.fleet.state.now += 121;
+    case.settle();
+    assert_eq!(case.fleet.state.assignments["p"]["h1"].instances["p-db-1"].wanted, Wanted::Run);
+    assert!(case.fleet.progress().stuck["p-db-1"].contains("was given up"));
+
+    case.flushes = true;
+    case.fleet.state.now += 120;
+    case.settle();
+    assert_eq!(case.roles(), "h2 h3: h2 h2 h2");
+    let state = &case.fleet.state;
+    assert_eq!([&state.projects["p"].home, &state.volumes["p_data"].host], ["h2", "h2"]);
+    assert_eq!(case.record().failover, None);
+}
+
+#[test]
+fn a_new_home_host_gets_its_snapshot_while_the_services_run_and_the_standby_stays() {
+    let mut case = Case::with(automatic());
+    case.starved = "h3";
+    case.send(&Change::Home("h3".to_owned())).unwrap();
+    assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+    assert!(case.fleet.steps.is_empty() && case.fleet.state.projects["p"].home == "h1");
+
+    case.starved = "";
+    case.settle();
+    assert_eq!(case.roles(), "h3 h1: h3 h3 h3");
+}
+
+#[test]
+fn a_failover_waits_for_the_leader_and_for_the_standby_host() {
+    for (seconds, contact, roles) in [
+        (53, Contact::Gone, "h1 h2: h1 h1 h1"),
+        (600, Contact::Missed, "h1 h2: h1 h1 h1"),
+        (600, Contact::Heard, "h1 h2: h1 h1 h1"),
+        (600, Contact::Answering, "h1 h2: h1 h1 h1"),
+        (600, Contact::Unattended, "h1 h2: h1 h1 h1"),
+        (54, Contact::Gone, "h2 h3: h2 h2 h2"),
+    ] {
+        let mut case = Case::with(automatic());
+        case.lose("h1", seconds, contact);
+        assert_eq!(case.roles(), roles, "{seconds} s, {contact:?}");
+    }
+
+    let mut case = Case::with(automatic());
+    case.lose("h1", 60, Contact::Gone);
+    let failover = case.record().failover.clone().unwrap();
+    assert_eq!(
+        (failover.from.as_str(), failover.as_of_ms, failover.was_confirmed),
+        ("h1", 9000, false)
+    );
+
+    // Nothing moves back.
+    case.fleet.bring_back("h1");
+    case.settle();
+    assert_eq!(case.roles(), "h2 h3: h2 h2 h2");
+    assert_eq!(case.record().released, []);
+}
+
+#[test]
+fn otherwise_only_a_confirmed_command_fails_over() {
+    let cases: [(Rule, fn(&mut Case), Manual); 6] = [
+        (Rule::default(), |_| {}, Manual::NoMaxLoss),
+        (automatic(), |case| case.report("h2").armed = None, Manual::TooFarBehind),
+        (automatic(), |case| case.report("h1").disarmed = 5, Manual::TooFarBehind),
+        (automatic(), |case| case.report("h2").generation -= 1, Manual::TooFarBehind),
+        (
+            automatic(),
+            |case| case.fleet.state.hosts.get_mut("h1").unwrap().is_away = true,
+            Manual::Unattended,
+        ),
+        (
+            automatic(),
+            |case| case.report("h1").present_paths = ["/opt/keys".to_owned()].into(),
+            Manual::LacksPath("/opt/keys".to_owned()),
+        ),
+    ];
+    for (rule, change, reason) in cases {
+        let mut case = Case::with(rule);
+        change(&mut case);
+        case.lose("h1", 600, Contact::Gone);
+        assert!(
+            matches!(case.condition(), Condition::AwaitsCommand { why, .. } if why == reason),
+            "{reason}"
+        );
+        assert!(case.send(&Change::Home("h2".to_owned())).unwrap_err().contains("-p p failover"));
+
+        let warnings = case.send(&Change::Failover { epoch: 1, is_confirmed: false }).unwrap();
+        assert!(warnings[0].contains("the writes after 1970-01-01 00:00:09 UTC"), "{warnings:?}");
+        assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+
+        assert!(case.send(&Change::Failover { epoch: 0, is_confirmed: true }).is_err());
+        case.send(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap();
+        assert_eq!(case.roles(), "h2 h3: h2 h2 h2");
+    }
+}
+
+#[test]
+fn no_command_fails_over_from_a_host_that_answers() {
+    let mut case = Case::with(Rule::default());
+    case.lose("h1", 600, Contact::Answering);
+    let refusal = case.send(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap_err();
+    assert!(refusal.contains("h1 still answers"), "{refusal}");
+}
+
+#[test]
+fn a_lost_standby_host_is_replaced_but_one_that_reboots_is_not() {
+    let mut case = Case::with(automatic());
+    case.lose("h2", 59, Contact::Heard);
+    assert_eq!(case.condition(), Condition::Down { host: "h2".to_owned() });
+
+    case.lose("h2", 60, Contact::Heard);
+    assert_eq!(case.roles(), "h1 h3: h1 h1 h1");
+    assert_eq!(case.record().released[0].name, "h2");
+}
+
+#[test]
+fn down_keeps_the_standby_and_down_with_volumes_keeps_only_the_bind_mounts() {
+    let mut case = Case::with(automatic());
+    let anonymous = case.record().users["cache"].clone();
+    case.set_drained("h1");
+    case.send(&Change::Down { volumes: false, only: None }).unwrap();
+    assert!(case.fleet.state.projects.is_empty());
+
+    case.send(&up(deployment(Some(automatic())))).unwrap();
+    assert_eq!(case.roles(), "h2 h3: h2 h2 h2");
+    assert_ne!(case.record().users["cache"], anonymous);
+
+    case.copy_error = Some("the disk is full");
+    case.send(&Change::Down { volumes: true, only: None }).unwrap();
+    assert!(case.fleet.progress().stuck["p"].ends_with("the disk is full"));
+
+    case.copy_error = None;
+    case.submit(&Change::Down { volumes: true, only: None }).unwrap();
+    let step = standby::step(&case.fleet.state, "p", &Facts::default()).unwrap();
+    let kept = step.record.unwrap().conversion.unwrap().parts;
+    assert_eq!(Vec::from_iter(kept), [Part::Path("/srv/p/uploads".to_owned())]);
+    case.settle();
+    let state = &case.fleet.state;
+    assert!(state.projects.is_empty() && state.standbys.is_empty() && state.volumes.is_empty());
+}
+
+#[test]
+fn a_volume_that_joins_later_stops_no_service() {
+    let mut case = Case::with(automatic());
+    let mut larger = deployment(Some(automatic()));
+    bind(&mut larger, "db", &["p_data:/db:rw", "/srv/p/dumps:/dumps:rw"]);
+    case.send(&up(larger)).unwrap();
+
+    assert!(case.record().parts.contains(&Part::Path("/srv/p/dumps".to_owned())));
+    assert_eq!(case.fleet.ordered(Wanted::Stop), [""; 0]);
+}
+
+#[test]
+fn no_other_command_takes_a_volume_out_of_the_standby() {
+    let mut case = Case::with(automatic());
+    let (volumes, host) = (["p_data".to_owned()].into(), Some("h3".to_owned()));
+    let moving = Intent { kind: Kind::Move, volumes, host, replaces: true };
+    let restoring = Intent { kind: Kind::Restore, ..moving.clone() };
+    case.lose("h1", 10, Contact::Missed);
+
+    let changes = [
+        VolumeChange::Try(moving),
+        VolumeChange::Try(restoring),
+        VolumeChange::Forget("p_data".into()),
+    ];
+    for change in changes {
+        let refusal = crate::transfers::apply(&case.fleet.state, &change, (1, 1)).err().unwrap();
+        assert!(refusal.to_string().starts_with("x-standby keeps p_data"), "{refusal}");
+    }
+
+    let other = Project { home: "h1".to_owned(), ..Project::default() };
+    let refusal =
+        standby::apply(&case.fleet.state, ("q", &other), &up(deployment(None)), &|_| None);
+    assert!(refusal.unwrap_err().to_string().contains("project p keeps that"));
+}
+
+#[test]
+fn a_restored_store_does_not_take_the_data_back_to_an_earlier_epoch() {
+    let mut case = Case::with(automatic());
+    let saved = case.fleet.state.clone();
+    case.set_drained("h1");
+    assert!(crate::snapshots::kept(&case.fleet.state, &saved).projects.contains("p"));
+
+    case.fleet.state = saved;
+    case.report("h2").live_epoch = Some(2);
+    case.settle();
+    assert_eq!((case.record().active.name.as_str(), case.record().epoch), ("h2", 2));
+}
+
+#[test]
+fn a_later_machine_with_the_name_of_the_active_host_starts_nothing() {
+    let mut case = Case::with(automatic());
+    case.fleet.state.hosts.get_mut("h1").unwrap().id = "second".to_owned();
+    case.report("h2").contact = Contact::Gone;
+    case.fleet.settle();
+
+    assert_eq!(case.fleet.state.standing_of(&case.record().active), Standing::Removed);
+    assert_eq!(case.roles(), "h1 h2:   ");
+    assert!(matches!(case.condition(), Condition::AwaitsCommand { why: Manual::Removed, .. }));
+}

@@ -1,0 +1,207 @@
+//! The record of a project's standby. It outlasts `down`, as the data does. The names of the fields are the stored format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::report::SnapshotId;
+use super::rule::Rule;
+
+/// A host. A later host with the same name doesn't have its data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Machine {
+    /// Its name.
+    pub name: String,
+    /// Its node id.
+    pub id: String,
+}
+
+/// A piece of a project's data.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Part {
+    /// A named volume, by its full name.
+    Volume(String),
+    /// A writable bind mount, by its absolute path. No such path is inside another one.
+    Path(String),
+    /// The anonymous volumes of all replicas of a service.
+    Anonymous {
+        /// The service.
+        service: String,
+        /// A service that was removed and comes again gets another id, and so empty volumes.
+        id: u64,
+    },
+}
+
+impl std::fmt::Display for Part {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Volume(name) => write!(f, "volume {name}"),
+            Self::Path(path) => f.write_str(path),
+            Self::Anonymous { service, .. } => write!(f, "the anonymous volumes of {service}"),
+        }
+    }
+}
+
+/// Which hosts have a project's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Standby {
+    /// A random number. The data of an earlier standby of this project has another one.
+    pub id: u64,
+    /// Grows with each change of this record. A report names the one that its host has carried out.
+    pub revision: u64,
+    /// The revision of the last change of `parts` or of the epoch. An earlier report says nothing about these.
+    pub settled: u64,
+    /// What the file asks for.
+    pub rule: Rule,
+    /// Begins with 1, and grows with each change of the active host.
+    pub epoch: u64,
+    /// Grows with the epoch, with each change of the standby host, and when `after` or `max_loss` changes. A failover needs a
+    /// standby host that has heard the active one in this generation, because only then are its fencing rules known.
+    pub generation: u64,
+    /// The host that runs the services.
+    pub active: Machine,
+    /// The snapshot with which this epoch has begun. `None` in the first one.
+    pub base: Option<SnapshotId>,
+    /// The host that takes over.
+    pub standby: Option<Machine>,
+    /// The host that becomes the standby host when it has a snapshot.
+    pub candidate: Option<Machine>,
+    /// Why the standby host could not run the services, or without one, why no host fits.
+    pub misfit: Option<String>,
+    /// The hosts that have lost their role, and have yet to delete their snapshots. A host deletes nothing without this.
+    pub released: Vec<Machine>,
+    /// The data that has the standby. It is empty until the first conversion is complete.
+    pub parts: BTreeSet<Part>,
+    /// The labels of each named volume, for the host that has to create it.
+    pub labels: BTreeMap<String, BTreeMap<String, String>>,
+    /// The services with data, each with its parts. A part that is not among `parts` has yet to move in.
+    pub users: BTreeMap<String, BTreeSet<Part>>,
+    /// The other paths that services mount on the home host. They are not sent, so the standby host needs its own.
+    pub other_paths: BTreeSet<String>,
+    /// The data that is moving in or out.
+    pub conversion: Option<Conversion>,
+    /// The host that a command has asked to become the active one.
+    pub wanted: Option<String>,
+    /// The planned move to the standby host that is under way.
+    pub switch: Option<Switch>,
+    /// Whether a user has confirmed a failover in this epoch, whatever it loses.
+    pub is_failover_confirmed: bool,
+    /// Why the last conversion or planned move has failed.
+    pub failure: Option<String>,
+    /// Whether that was a conversion. Only a command repeats one.
+    pub has_conversion_failed: bool,
+    /// When that was, in seconds since 1970.
+    pub failed_at: u64,
+    /// The last failover. A planned move is none.
+    pub failover: Option<Failover>,
+    /// Whether the data has moved out. The record is deleted when no host is left among `released`.
+    pub has_ended: bool,
+}
+
+impl Standby {
+    /// Whether a service has data here, and so runs on the active host.
+    pub fn is_user(&self, service: &str) -> bool {
+        self.users.get(service).is_some_and(|parts| !parts.is_disjoint(&self.parts))
+    }
+
+    /// Whether this named volume is among the data.
+    pub fn has_volume(&self, name: &str) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Volume(own) if own == name))
+    }
+
+    /// The parts that services use, and that have not moved in.
+    pub fn missing_parts(&self) -> BTreeSet<Part> {
+        self.users.values().flatten().filter(|part| !self.parts.contains(part)).cloned().collect()
+    }
+
+    /// Whether a snapshot has all that earlier epochs have kept, so that services may start on it.
+    pub fn counts(&self, snapshot: SnapshotId) -> bool {
+        snapshot.epoch == self.epoch || Some(snapshot) == self.base
+    }
+}
+
+/// Moves data into the standby's storage or out of it, on the active host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Conversion {
+    /// A random number. The copies of an earlier conversion never count.
+    pub id: u64,
+    /// Which way the data goes.
+    pub direction: Direction,
+    /// The data that is copied. On the way out, all other parts are deleted, as `down -v` asks.
+    pub parts: BTreeSet<Part>,
+    /// The services that stop. The host removes their containers, and keeps their anonymous volumes for the next ones.
+    pub services: BTreeSet<String>,
+    /// How far it is.
+    pub step: ConversionStep,
+    /// When it began, in seconds since 1970.
+    pub began: u64,
+}
+
+/// Which way a [`Conversion`] goes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// The data gets a standby.
+    #[default]
+    In,
+    /// It becomes plain data again, and the standby ends.
+    Out,
+    /// The same for `down -v`, which keeps only the bind mounts.
+    Purge,
+}
+
+/// How far a [`Conversion`] is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConversionStep {
+    /// The services stop.
+    #[default]
+    Stopping,
+    /// The host copies the data. The original is still the truth, and a failure gives the conversion up.
+    Copying,
+    /// The copy is the truth. The host puts it in the place of the original, and repeats that until it succeeds.
+    Switching,
+}
+
+/// A planned move to the standby host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Switch {
+    /// A random number.
+    pub id: u64,
+    /// How far it is.
+    pub step: SwitchStep,
+    /// When that step began, in seconds since 1970.
+    pub since: u64,
+}
+
+/// How far a [`Switch`] is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SwitchStep {
+    /// The services stop.
+    #[default]
+    Stopping,
+    /// The active host closes the data, and sends a last snapshot.
+    Flushing,
+}
+
+/// A takeover from a host that was gone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failover {
+    /// The host that was lost.
+    pub from: String,
+    /// The host that has taken over.
+    pub to: String,
+    /// When, in seconds since 1970.
+    pub at: u64,
+    /// The time of the data with which the services have started, in milliseconds since 1970. Later writes are lost.
+    pub as_of_ms: u64,
+    /// Whether a user has confirmed it.
+    pub was_confirmed: bool,
+}
