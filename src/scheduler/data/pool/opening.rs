@@ -1,6 +1,6 @@
 //! Opens the data for containers, and closes it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -14,7 +14,7 @@ use engines::standby::Dataset;
 use fleet_types::standby::{Part, Rule, Standby};
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::disk;
 use super::docker::is_alive;
@@ -28,8 +28,10 @@ use super::programs::run;
 use crate::files::{beside, remove_all};
 use crate::volumes::{Shelf, end_pause};
 
-/// How long the Engine may take to list the containers, and to stop them beyond their grace period.
+/// How long the Engine may take to list the containers.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How long after their grace period the agent itself kills the processes that have the data.
+const KILL_DELAY: Duration = Duration::from_millis(300);
 /// How long the Engine may take to notice that they have ended, and killed processes to end.
 const END_MAX: Duration = Duration::from_secs(10);
 const END_PAUSE: Duration = Duration::from_millis(50);
@@ -161,9 +163,14 @@ impl Job {
     /// Repeats until nothing runs, because a container may have been starting when the gate closed.
     async fn stop_containers(&self) -> Result {
         let deadline = time::now() + END_MAX;
-        let shelf = Shelf::connect()?;
+        // The Engine may be stopped or may hang, and the processes have to end in time without it.
+        let shelf = Shelf::connect().ok();
         loop {
-            let mut runs = timeout(ANSWER_MAX, self.running(&shelf)).await.unwrap_or_default();
+            let kill_at = time::now() + Rule::FENCE_GRACE + KILL_DELAY;
+            let mut runs = BTreeMap::new();
+            if let Some(shelf) = &shelf {
+                runs = timeout(ANSWER_MAX, self.running(shelf)).await.unwrap_or_default();
+            }
             for id in containers_with(&self.name)?.into_keys() {
                 runs.entry(id).or_default();
             }
@@ -178,12 +185,15 @@ impl Job {
             if let Err(error) = self.pool.0.fenced.add(&runs) {
                 tracing::warn!(%error, "can't store which containers have to start again");
             }
-            let stops = join_all(runs.keys().map(|id| self.stop(&shelf, id)));
-            drop(timeout(Rule::FENCE_GRACE + ANSWER_MAX, stops).await);
+            for id in runs.keys() {
+                end_pause(&self.folders().files, id);
+            }
+            if let Some(shelf) = &shelf {
+                drop(timeout_at(kill_at, join_all(runs.keys().map(|id| stop(shelf, id)))).await);
+            }
 
-            // The Engine may be stopped, or may hang.
-            let left: BTreeSet<_> = containers_with(&self.name)?.into_values().flatten().collect();
-            for process in left.iter().copied().filter_map(Pid::from_raw) {
+            let left = containers_with(&self.name)?.into_values().flatten();
+            for process in left.filter_map(Pid::from_raw) {
                 if let Err(error) = kill_process(process, Signal::KILL) {
                     tracing::debug!(?process, %error, "can't kill a process of a container");
                 }
@@ -202,13 +212,12 @@ impl Job {
         });
         join_all(runs).await.into_iter().collect()
     }
+}
 
-    async fn stop(&self, shelf: &Shelf, id: &str) {
-        end_pause(&self.folders().files, id);
-        let grace = i32::try_from(Rule::FENCE_GRACE.as_secs()).ok();
-        let options = StopContainerOptions { t: grace, ..Default::default() };
-        if let Err(error) = shelf.engine.stop_container(id, Some(options)).await {
-            tracing::debug!(id, %error, "the Engine has not stopped a container");
-        }
+async fn stop(shelf: &Shelf, id: &str) {
+    let grace = i32::try_from(Rule::FENCE_GRACE.as_secs()).ok();
+    let options = StopContainerOptions { t: grace, ..Default::default() };
+    if let Err(error) = shelf.engine.stop_container(id, Some(options)).await {
+        tracing::debug!(id, %error, "the Engine has not stopped a container");
     }
 }
