@@ -266,6 +266,8 @@ pub const OPTIONS: &[Setting] = &[
         .help("Enables overlay networks (`portolan network`) on this host. Requires docker.register."),
     used("docker.remove_images_after", Duration, "1h")
         .help("Removes images that `compose` brought to this host once they have been unused this long. 0s or --dev keeps all images. Below 10m, an image may be removed during `up`."),
+    used("docker.standby_pool", Text, "")
+        .help("Names a folder on Btrfs for the data of projects with `x-standby`. By default, they use Docker's disk."),
     used("docker.command_checks", Switch, "false")
         .help("Allows SERVICE_CHECK_CMD, a health check that runs a command inside the container."),
     used("discard_check_output", Switch, "false")

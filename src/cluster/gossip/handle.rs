@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
@@ -13,7 +14,7 @@ use base::reach::Detours;
 use base::seal::{Keyring, RefusalLog, Streams};
 use base::time;
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -94,6 +95,9 @@ pub struct Gossip {
     pub(super) inner: Arc<Inner>,
 }
 
+/// What [`Gossip::divert_tls`] stores.
+type TlsHandler = Box<dyn Fn(TcpStream) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+
 pub(super) struct Inner {
     pub(super) options: Options,
     pub(super) membership: Mutex<Membership>,
@@ -114,6 +118,7 @@ pub(super) struct Inner {
     refusals: RefusalLog<String>,
     pub(super) admission: Mutex<Admission>,
     pub(super) refused: Mutex<RefusedAgents>,
+    pub(super) tls_handler: OnceLock<TlsHandler>,
 }
 
 impl Inner {
@@ -185,6 +190,7 @@ impl Gossip {
             refusals: RefusalLog::default(),
             admission: Mutex::default(),
             refused: Mutex::default(),
+            tls_handler: OnceLock::new(),
         };
         let gossip = Self { inner: Arc::new(inner) };
         run::flush_outputs(&gossip.inner);
@@ -197,6 +203,15 @@ impl Gossip {
         tasks.spawn(persist::save_addresses(inner(), tasks.shutdown()));
         tasks.spawn(persist::save_generations(inner(), tasks.shutdown()));
         Ok(gossip)
+    }
+
+    /// Passes the connections that begin with a handshake of TLS to `handler` from now on. Its future counts as one
+    /// call, and has the time limit of one. Only the first handler is used.
+    pub fn divert_tls<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        handler: impl Fn(TcpStream) -> F + Send + Sync + 'static,
+    ) {
+        self.inner.tls_handler.get_or_init(|| Box::new(move |stream| Box::pin(handler(stream))));
     }
 
     /// All known members sorted by name, including this one, but without pruned members.

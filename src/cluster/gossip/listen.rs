@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::limits::{CALLERS_MAX, CALLERS_PER_ADDRESS_MAX, EXCHANGE_REQUEST_BYTES_MAX};
+use base::limits::{
+    CALLERS_MAX, CALLERS_PER_ADDRESS_MAX, EXCHANGE_REQUEST_BYTES_MAX, SEAL_HANDSHAKE_MAX,
+};
 use base::time;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,6 +22,9 @@ use super::{admission, exchange, introduction};
 
 /// Time limit for the whole exchange with a caller.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The first byte of a handshake of TLS. An encrypted exchange begins with another, and a plain one with 0.
+const TLS_HANDSHAKE: u8 = 22;
 
 /// Accepts connections until shutdown.
 pub(super) async fn listen(inner: Arc<Inner>, listener: TcpListener, mut shutdown: Shutdown) {
@@ -85,6 +90,13 @@ impl Drop for CallSlot {
 
 /// Performs the exchange that a caller has started.
 async fn answer(inner: &Arc<Inner>, stream: TcpStream) -> std::io::Result<()> {
+    if let Some(handler) = inner.tls_handler.get()
+        && begins_with_tls(&stream).await
+    {
+        handler(stream).await;
+        return Ok(());
+    }
+
     stream.set_nodelay(true)?;
     let from = stream.peer_addr()?.ip().to_canonical();
     // A caller without the right key is refused here. `accept` logs the refusal itself.
@@ -118,6 +130,12 @@ async fn answer(inner: &Arc<Inner>, stream: TcpStream) -> std::io::Result<()> {
     inner.membership.lock().merge_wanted(wanted, time::now());
     flush_outputs(inner);
     exchange::send(&mut halves, &()).await
+}
+
+async fn begins_with_tls(stream: &TcpStream) -> bool {
+    let mut first = [0];
+    let peeked = tokio::time::timeout(SEAL_HANDSHAKE_MAX, stream.peek(&mut first)).await;
+    matches!(peeked, Ok(Ok(1))) && first == [TLS_HANDSHAKE]
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ mod names;
 mod new_address;
 mod options;
 mod own_api;
+mod peers;
 mod pid_file;
 mod reach;
 mod recover;

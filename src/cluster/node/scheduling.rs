@@ -16,13 +16,14 @@ use controller::{Admin, Leader};
 use fleet_types::Summary;
 use futures::future::BoxFuture;
 use host::ingress::EntryHost;
-use host::{Docker, DockerOptions, HostAgent, StorePorts, StoreUser};
+use host::{Docker, DockerOptions, HostAgent, Standbys, StorePorts, StoreUser};
 use http_api::{Backends, ProjectPort};
 use overlay::{Directory, Overlay};
 use tokio::sync::watch;
 
 use super::gauges;
 use super::local::LocalNode;
+use super::peers::{Addresses, DirectPeers};
 use super::start::Core;
 use super::tunnels::Tunnels;
 
@@ -88,13 +89,14 @@ pub(super) fn store_ports(options: Arc<http_api::Options>, backends: Backends) -
     StorePorts::new(serve, &tasks)
 }
 
-/// Lets this host run the containers of projects. `tasks` must end before the store does.
+/// Lets this host run the containers of projects. `tasks` and `host_tasks` must end before the store does.
 pub(super) fn start_host(
     local: &LocalNode,
     core: &Core,
     (overlay, tunnels): (Option<Overlay>, &Tunnels),
     stores: StorePorts,
     tasks: &Tasks,
+    host_tasks: &Tasks,
 ) {
     let (name, id) = (local.config.node_name.clone(), local.id.to_string());
     // Both folders are in memory.
@@ -108,6 +110,7 @@ pub(super) fn start_host(
     let docker = Docker::new(DockerOptions {
         files: tunnels.files(),
         logs: Some(tunnels.logs()),
+        pool: Some(tunnels.pool()),
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),
         node_name: name.clone(),
@@ -128,7 +131,17 @@ pub(super) fn start_host(
     };
     spawn_with_identity(local, tasks, |shutdown| entry.run(shutdown));
     let host = HostAgent { client: core.client.clone(), name, id, address: local.address.clone() };
-    spawn_with_identity(local, tasks, |shutdown| host.run_on_docker(docker, shutdown));
+    let standbys = Some(standbys(local, core, tunnels));
+    spawn_with_identity(local, host_tasks, |shutdown| {
+        host.run_on_docker(docker, standbys, shutdown)
+    });
+}
+
+fn standbys(local: &LocalNode, core: &Core, tunnels: &Tunnels) -> Standbys {
+    let addresses =
+        Addresses::start(core.members.clone(), local.detours.clone(), &local.data_dir, &core.tasks);
+    let peers = DirectPeers::start(local.identity.clone(), &core.gossip, addresses);
+    Standbys { storage: Arc::new(tunnels.pool()), peers: Arc::new(peers) }
 }
 
 pub(super) fn spawn_with_identity(

@@ -21,6 +21,9 @@ use super::{NodeError, systemd};
 
 /// How long the HTTP API and the DNS server may take to finish their last requests.
 pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);
+/// How long the task that runs containers may take to stop. It has ten seconds for the last snapshots of projects with a
+/// standby, while gossip, the networks and the store still run.
+const HOST_STOP_MAX: Duration = Duration::from_secs(11);
 /// How long all other tasks may take to stop.
 const CORE_STOP_MAX: Duration = Duration::from_secs(5);
 
@@ -167,7 +170,11 @@ impl Node {
     }
 
     async fn stop(self) {
-        let aborted = self.api_tasks.stop(API_STOP_MAX).await;
+        let (aborted, aborted_of_host) =
+            tokio::join!(self.api_tasks.stop(API_STOP_MAX), self.host_tasks.stop(HOST_STOP_MAX));
+        if aborted_of_host > 0 {
+            tracing::warn!("aborted the work on containers, which did not stop in time");
+        }
         if aborted > 0 {
             tracing::info!(aborted, "aborted requests that took too long to finish");
         }

@@ -62,6 +62,8 @@ pub(super) struct Node {
     /// The tasks of the HTTP API, the DNS server and the watches. They are stopped before the
     /// modules in `core`.
     pub(super) api_tasks: Tasks,
+    /// The task that runs the containers of projects. It is stopped together with `api_tasks`, but gets more time.
+    pub(super) host_tasks: Tasks,
     /// Requests from the HTTP API to leave the cluster.
     pub(super) leave_requests: mpsc::Receiver<LeaveRequest>,
     /// Requests from the HTTP API to reload the configuration.
@@ -210,7 +212,8 @@ impl Node {
         let answering = names::Answering::new(&servers, ports.containers);
         serve_clients(local, &core, servers, ports.clients, &api_tasks);
         watches.replace(options::watches(config));
-        register_containers(local, &core, (networks, ports.networks), answering, &tunnels);
+        let host_tasks =
+            register_containers(local, &core, (networks, ports.networks), answering, &tunnels);
         finish_start(local, &core.tasks);
         Ok(Self {
             core,
@@ -218,6 +221,7 @@ impl Node {
             watches,
             dns,
             api_tasks,
+            host_tasks,
             leave_requests,
             reload_requests,
             leave_on_terminate: config.leave_on_terminate,
@@ -231,14 +235,16 @@ impl Node {
 }
 
 /// Registers the host's containers from now on if the configuration asks for it, and answers their
-/// DNS questions. Otherwise removes those that were registered before the last restart.
+/// DNS questions. Otherwise removes those that were registered before the last restart. Returns
+/// [`Node::host_tasks`].
 fn register_containers(
     local: &LocalNode,
     core: &Core,
     networks: (Directory, Option<UnixListener>),
     dns: names::Answering,
     tunnels: &Tunnels,
-) {
+) -> Tasks {
+    let host_tasks = Tasks::new();
     let agent = core.agent.clone();
     agent.allow_container_commands(local.config.docker_command_checks);
     if local.config.docker.register {
@@ -251,6 +257,7 @@ fn register_containers(
             (networking.overlay.clone(), tunnels),
             stores,
             &api_tasks,
+            &host_tasks,
         );
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());
         core.tasks.spawn(docker::follow_engine(agent, options, networking, shutdown));
@@ -260,6 +267,7 @@ fn register_containers(
         }
         core.tasks.spawn(docker::forget_containers(agent, core.tasks.shutdown()));
     }
+    host_tasks
 }
 
 /// Starts what connects the containers of this host with others. What can't start is left out, and
@@ -270,7 +278,7 @@ fn start_networking(
     (networks, socket): (Directory, Option<UnixListener>),
     dns: names::Answering,
 ) -> docker::Networking {
-    let (docker, tasks) = (local.config.docker, &core.tasks);
+    let (docker, tasks) = (&local.config.docker, &core.tasks);
     let position = overlay::Position {
         reach: local.reach.clone(),
         is_server: local.config.server,

@@ -23,6 +23,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use gossip::Gossip;
 use host::volumes::Keeper;
 use host::{FileKeeper, LogKeeper};
+use host_data::pool::Pool;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use server::replica::{Replica, ServerClient};
@@ -103,6 +104,7 @@ struct Inner {
     keeper: Keeper,
     files: FileKeeper,
     logs: LogKeeper,
+    pool: Pool,
     links: Mutex<BTreeMap<String, Calling>>,
 }
 
@@ -114,6 +116,7 @@ impl Tunnels {
             std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
         let files = FileKeeper::new(data_dir.join("compose"));
         let logs = LogKeeper::new(data_dir.join("saved-logs"), core.client.clone());
+        let pool = Pool::new(files.root(), config.docker.standby_pool.clone());
         let tunnels = Self(Arc::new(Inner {
             name: config.node_name.clone(),
             address: host_port(&local.address, config.ports.server),
@@ -124,9 +127,10 @@ impl Tunnels {
             client: core.client.clone(),
             gossip: core.gossip.clone(),
             tasks: core.tasks.clone(),
-            keeper: Keeper::new(core.tasks.clone(), files.clone(), logs.clone()),
+            keeper: Keeper::new(core.tasks.clone(), files.clone(), logs.clone(), pool.clone()),
             files,
             logs,
+            pool,
             links: Mutex::default(),
         }));
         if config.docker.register {
@@ -151,6 +155,11 @@ impl Tunnels {
     /// What keeps the logs of the containers that this host has removed.
     pub(super) fn logs(&self) -> LogKeeper {
         self.0.logs.clone()
+    }
+
+    /// What keeps the data of projects with a standby.
+    pub(super) fn pool(&self) -> Pool {
+        self.0.pool.clone()
     }
 
     /// What connects the streams of administrators to the hosts that they name.

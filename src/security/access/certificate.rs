@@ -1,7 +1,7 @@
 //! Issues and reads the certificates of hosts.
 //!
 //! A certificate says all in three DNS names: `ID.id.portolan`, `gNUMBER.generation.portolan`, and
-//! `server.portolan` or `agent.portolan`. A host expects the name `server.portolan` of every peer that it
+//! `server.portolan` or `agent.portolan`. A host expects the name `server.portolan` of every server that it
 //! calls, so TLS itself refuses an agent that poses as a server.
 
 use client::{Role, Secret};
@@ -29,6 +29,11 @@ pub fn is_allowed_name(name: &str) -> bool {
     ServerName::try_from(name.strip_prefix("*.").unwrap_or(name)).is_ok()
         && !last.is_empty()
         && !last.eq_ignore_ascii_case("portolan")
+}
+
+/// The name that only the certificates of the host with this node id have.
+pub(super) fn name_of_id(id: &str) -> String {
+    format!("{id}{ID_SUFFIX}")
 }
 
 /// What a certificate says about its holder.
@@ -96,7 +101,7 @@ impl Authority {
     /// The same with further names and addresses, for HTTPS. Those that are not allowed are left out.
     pub(super) fn issue_with(&self, claim: &Claim, names: &[String]) -> Option<Vec<u8>> {
         let role = if claim.role == Role::Server { SERVER_NAME } else { AGENT_NAME };
-        let id = format!("{}{ID_SUFFIX}", claim.id);
+        let id = name_of_id(&claim.id);
         let generation = format!("g{}{GENERATION_SUFFIX}", claim.generation);
         let mut all = vec![role.to_owned(), id, generation];
         all.extend(names.iter().filter(|name| is_allowed_name(name)).cloned());

@@ -10,6 +10,7 @@
 //! | both | `keys`, `certificate` | keys, the join secret's proofs; issuing and reading certificates |
 //! | each host | `identity`, `stored`, `follow` | this host's key and certificate, and keeping them current |
 //! | | `wire` | TLS on the servers' port, beside the encryption with the gossip key |
+//! | | `hosts` | TLS between any two hosts |
 //! | | `configured` | TLS with the certificates of Consul's options, until a host has an identity |
 //! | servers | `registry` | the records, and the caller of a connection |
 //! | | `policy`, `scheduled` | [`decide`]: whether a caller may send a request |
@@ -32,6 +33,7 @@ mod certificate;
 mod configured;
 mod enrol;
 mod follow;
+mod hosts;
 mod identity;
 mod keys;
 mod link;

@@ -269,9 +269,9 @@ impl Check<'_> {
 
     fn operation(&self, KvOp { key, verb }: &KvOp) -> Decision {
         if key.starts_with(SCHEDULER_PREFIX)
-            && matches!(verb, KvVerb::Set { .. } | KvVerb::Lock { .. } | KvVerb::Delete)
+            && let Some(wanted) = Use::of(verb)
         {
-            return self.scheduled(key, Use::Write);
+            return self.scheduled(key, wanted);
         }
         let Some((writers, name)) = self.reserved(key)? else { return Ok(()) };
         let (value, index) = match verb {

@@ -2,7 +2,7 @@
 //!
 //! A host reads its own orders and writes its own reports. The description of a container has secrets,
 //! and its key has a part that nobody can guess. A host may read such a key, but not list any, so it
-//! gets only the descriptions that its orders name.
+//! gets only the descriptions that its orders name. It reads the standby records of all projects, which have no secrets.
 
 use base::model::{KvOp, KvVerb, SCHEDULER_PREFIX};
 
@@ -17,15 +17,35 @@ pub(super) enum Use {
     List,
     /// Set or delete exactly this key.
     Write,
+    /// Set or delete exactly this key with compare-and-set.
+    Swap,
+    /// Make a transaction depend on the version of exactly this key.
+    Check,
+}
+
+impl Use {
+    /// `None` for a verb that no host may apply to a record of the scheduler.
+    pub(super) fn of(verb: &KvVerb) -> Option<Self> {
+        match verb {
+            KvVerb::Set { .. } | KvVerb::Lock { .. } | KvVerb::Delete => Some(Self::Write),
+            KvVerb::Cas { .. } | KvVerb::DeleteCas { .. } => Some(Self::Swap),
+            KvVerb::CheckIndex { .. } | KvVerb::CheckNotExists => Some(Self::Check),
+            _ => None,
+        }
+    }
 }
 
 pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
     let rest = key.strip_prefix(SCHEDULER_PREFIX).unwrap_or_default();
     let (kind, name) = rest.split_once('/').unwrap_or_default();
     let is_own = match (kind, wanted) {
-        ("blob", Use::Read) | ("images", Use::Read | Use::List) => true,
+        ("blob", Use::Read)
+        | ("images", Use::Read | Use::List)
+        | ("standby", Use::Read | Use::List | Use::Check) => true,
         ("host" | "live" | "served", Use::Read | Use::Write) => name == host,
-        ("status", _) | ("assign" | "call" | "entry", Use::Read | Use::List) => {
+        ("standby-report", _)
+        | ("status", Use::Read | Use::List | Use::Write)
+        | ("assign" | "call" | "entry", Use::Read | Use::List) => {
             name.split_once('/').is_some_and(|(owner, rest)| owner == host && !rest.contains('/'))
         }
         _ => return Err(Denied::OfServers),
@@ -64,6 +84,14 @@ mod tests {
             ("entry/h1/", "read list"),
             ("entry/h1/key:shop.example.com", "read list"),
             ("served/h1", "read write"),
+            ("standby/", "read list check"),
+            ("standby/shop", "read list check"),
+            ("standby-report/h1/", "read list write swap check"),
+            ("standby-report/h1/shop", "read list write swap check"),
+            ("standby-report/h2/shop", ""),
+            ("standby-report/h1", ""),
+            ("standby-report/", ""),
+            ("standby", ""),
             ("entry/h2/key:shop.example.com", ""),
             ("entry/", ""),
             ("served/h2", ""),
@@ -82,7 +110,13 @@ mod tests {
             ("leader", ""),
             ("", ""),
         ] {
-            let uses = [("read", Use::Read), ("list", Use::List), ("write", Use::Write)];
+            let uses = [
+                ("read", Use::Read),
+                ("list", Use::List),
+                ("write", Use::Write),
+                ("swap", Use::Swap),
+                ("check", Use::Check),
+            ];
             let is_allowed =
                 |it: Use| decide("h1", &format!("{SCHEDULER_PREFIX}{key}"), it).is_ok();
             let allowed: Vec<_> =

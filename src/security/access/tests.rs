@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use base::limits::HOSTS_WAITING_MAX;
-use base::model::{AUTHORITY_KEY, Index, KvEntry, Query, ReadOptions, SessionId};
+use base::model::{
+    AUTHORITY_KEY, Command, Index, KvEntry, KvOp, KvVerb, Query, ReadOptions, SessionId, TxnOp,
+};
 use client::{Credential, Enrolment, Rejection, Request, Role, Secret, Standing};
 use uuid::Uuid;
 
@@ -224,5 +226,31 @@ fn a_host_reaches_only_the_stores_of_its_projects() {
         let may = |caller| super::decide(caller, &request, &ShopOnA).is_ok();
         assert_eq!(may(cluster.caller(&own)), expected, "{request:?}");
         assert!(!may(cluster.caller(&other)) && !may(Caller::Guest), "{request:?}");
+    }
+}
+
+#[test]
+fn a_host_changes_only_its_own_standby_reports() {
+    let mut cluster = Cluster::new();
+    let own = cluster.admit(&request("a", Some(&cluster.secret()), false));
+    let index = Index(1);
+    for (verb, expected) in [
+        (KvVerb::Cas { value: "{}".into(), flags: 0, index }, [true, false, false]),
+        (KvVerb::Set { value: "{}".into(), flags: 0 }, [true, false, false]),
+        (KvVerb::DeleteCas { index }, [true, false, false]),
+        (KvVerb::Delete, [true, false, false]),
+        (KvVerb::CheckIndex { index }, [true, false, true]),
+        (KvVerb::CheckNotExists, [true, false, true]),
+        (KvVerb::DeleteTree, [false; 3]),
+    ] {
+        let allowed =
+            ["standby-report/a/shop", "standby-report/b/shop", "standby/shop"].map(|key| {
+                let operation = KvOp { key: format!("\0sched/{key}"), verb: verb.clone() };
+                let command = Command::Txn(vec![TxnOp::Kv(operation)]);
+                let request = Request::Write(base::codec::to_bytes(&command));
+                assert!(super::decide(Caller::Guest, &request, &ShopOnA).is_err());
+                super::decide(cluster.caller(&own), &request, &ShopOnA).is_ok()
+            });
+        assert_eq!(allowed, expected, "{verb:?}");
     }
 }

@@ -48,8 +48,8 @@ pub(super) struct Tls {
     pub(super) claim: Claim,
     /// The fingerprint of the authority.
     pub(super) authority: String,
-    client: Arc<ClientConfig>,
-    server: Arc<ServerConfig>,
+    pub(super) client: Arc<ClientConfig>,
+    pub(super) server: Arc<ServerConfig>,
 }
 
 /// A moment at which all certificates are valid, in the place of this host's clock.

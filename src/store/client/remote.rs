@@ -276,6 +276,12 @@ impl<T: Transport> Backend for Remote<T> {
         let members = self.inner.members.borrow();
         let servers = members.iter().filter(|member| member.is_server());
         let own = servers.filter(|server| server.datacenter == self.inner.options.datacenter);
+
+        // Hosts ask for this right at their start, when they know no server yet. Older servers would refuse their reads.
+        if feature == Feature::Standby && own.clone().next().is_none() {
+            return false;
+        }
+
         feature.is_read_by(own.map(|member| &**member))
     }
 }
@@ -309,7 +315,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use base::codec;
-    use base::model::{Command, Member, MemberStatus};
+    use base::model::{Command, Member, MemberStatus, VERSION_TAG};
     use base::seal::Keyring;
 
     use super::*;
@@ -372,6 +378,21 @@ mod tests {
 
     fn write() -> Request {
         Request::Write(codec::to_bytes(&Command::Tick))
+    }
+
+    #[tokio::test]
+    async fn a_standby_needs_known_servers_that_all_have_the_feature() {
+        let needed = Feature::Standby.version();
+        for (versions, expected) in
+            [(&[][..], false), (&[needed, needed - 1], false), (&[needed, needed], true)]
+        {
+            let servers = versions.iter().map(|version| {
+                let tags = [(VERSION_TAG.to_owned(), version.to_string())].into();
+                Arc::new(Member { tags, ..Member::clone(&member(1, 8300, MemberStatus::Alive)) })
+            });
+            let (remote, _members) = remote(servers.collect());
+            assert_eq!(remote.supports(Feature::Standby), expected, "{versions:?}");
+        }
     }
 
     #[tokio::test]

@@ -72,3 +72,9 @@ pub const LOGGED_REFUSALS_MAX: usize = 1_024;
 pub const REFUSAL_LOG_INTERVAL: Duration = Duration::from_hours(1);
 /// Maximum number of refused agents that a member reports. Anybody who reaches its port can add one.
 pub const REFUSED_AGENTS_MAX: usize = 16;
+/// Maximum time for opening a stream between two hosts on the gossip port, with its handshake of TLS.
+pub const PEER_HANDSHAKE_MAX: Duration = Duration::from_secs(4);
+/// Maximum number of such streams that wait to be served. Each project with a standby opens two at once.
+pub const PEER_STREAMS_WAITING_MAX: usize = 256;
+/// Maximum number of hosts whose addresses an agent saves for such streams.
+pub const PEER_ADDRESSES_MAX: usize = 1024;

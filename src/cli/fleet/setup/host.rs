@@ -85,6 +85,9 @@ impl Host {
             let words = [&["install_tools"], plan.tools.as_slice()].concat();
             self.step(&format!("install {}", plan.tools.join(" and ")), &words, dialog).await?;
         }
+        if plan.installs_btrfs {
+            self.step("install btrfs-progs", &["install_btrfs"], dialog).await?;
+        }
         if plan.starts_docker {
             self.quiet_step("start Docker", &["start_docker"], dialog).await?;
         }

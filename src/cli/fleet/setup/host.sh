@@ -48,6 +48,7 @@ facts() {
     grep -qw sse4_2 /proc/cpuinfo && grep -qw popcnt /proc/cpuinfo && echo has=x86-64-v2
     has dockerd && ! is_half_installed docker.io && echo has=docker
     has restic && ! is_half_installed restic && echo has=restic
+    has btrfs && echo has=btrfs
     [ -e /snap/bin/docker ] && echo has=docker-snap
     ufw status | grep -q '^Status: active' && echo firewall=ufw
     systemctl is-active --quiet firewalld && echo firewall=firewalld
@@ -143,6 +144,17 @@ dnf_tools() { # docker|restic...
 
 install_tools() { # docker|restic...
     if has apt-get; then apt_tools "$@"; else dnf_tools "$@"; fi
+}
+
+# Only x-standby needs it, and some distributions lack it. So only a busy package manager is a failure.
+install_btrfs() {
+    if has apt-get; then
+        apt_offers btrfs-progs || unless_locked apt-get -q update || true
+        if apt_offers btrfs-progs && apt_install btrfs-progs; then return; fi
+    elif dnf_offers btrfs-progs && dnf -qy install btrfs-progs; then
+        return
+    fi
+    echo 'note: btrfs-progs could not be installed. Only projects with x-standby need it.'
 }
 
 start_docker() {

@@ -2,6 +2,7 @@
 //!
 //! A host without Docker gets `docker.io` with apt. With dnf it gets `docker-ce`, `moby-engine` or `docker`. No repository is added.
 //! If dnf offers no Docker, the command stops. If it offers no restic, the command goes on, because only backups need restic.
+//! It also goes on without `btrfs-progs`, which only `x-standby` needs.
 
 use std::fmt;
 use std::rc::Rc;
@@ -27,6 +28,8 @@ pub(super) struct Plan {
     heading: String,
     /// What the package manager installs: `docker`, `restic` or both.
     pub(super) tools: Vec<&'static str>,
+    /// Whether the package manager tries to install `btrfs-progs`.
+    pub(super) installs_btrfs: bool,
     pub(super) starts_docker: bool,
     package_name: Option<String>,
     pub(super) package: Option<Rc<Package>>,
@@ -57,6 +60,7 @@ impl Plan {
             self.refuse("its Docker is a snap, which Portolan can't use. Remove that first");
         }
         self.tools = ["docker", "restic"].into_iter().filter(|tool| !facts.has(tool)).collect();
+        self.installs_btrfs = !facts.has("btrfs");
         self.starts_docker = true;
     }
 
@@ -179,6 +183,9 @@ impl fmt::Display for Plan {
             if !self.tools.is_empty() {
                 write!(out, "\n  - install {} from its repositories", self.tools.join(" and "))?;
             }
+            if self.installs_btrfs {
+                out.write_str("\n  - install btrfs-progs, if its repositories have it")?;
+            }
             if let Some(package) = &self.package {
                 let sum = if package.is_verified { "matches" } else { "there is no" };
                 write!(out, "\n  - install {} ({sum} SHA256SUMS)", package.path.display())?;
@@ -236,7 +243,8 @@ mod tests {
         let arm = plan("has=x86-64-v2", "manager=dnf processor=aarch64 has=docker");
         assert_eq!((arm.tools, arm.obstacles), (vec!["restic"], vec![]));
         assert_eq!(arm.package_name, Some(format!("portolan-{VERSION}-1.aarch64.rpm")));
-        let again = plan("", &format!("installed={VERSION} has=cluster tcp=2134"));
+        let again = plan("", &format!("installed={VERSION} has=cluster has=btrfs tcp=2134"));
+        assert!(arm.installs_btrfs && !again.installs_btrfs);
         assert_eq!((again.package_name, again.obstacles), (None, vec![]));
     }
 }

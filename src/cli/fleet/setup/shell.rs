@@ -222,6 +222,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_host_goes_on_without_btrfs_progs() {
+        let mut shell = Shell::open(None).await.unwrap();
+        let fakes = r#"has() { [ "$1" = "$manager" ]; }; unless_locked() { false; }
+            apt_offers() { $offers; }; apt_install() { $works && echo "got $1"; }
+            dnf_offers() { $offers; }; dnf() { $works && echo "got $3"; }"#;
+        for manager in ["apt-get", "dnf"] {
+            for (case, expected) in [
+                ("offers=true works=true", "got btrfs-progs"),
+                ("offers=true works=false", "note: btrfs-progs"),
+                ("offers=false works=true", "note: btrfs-progs"),
+            ] {
+                shell.define(&format!("manager={manager} {case}; {fakes}")).await.unwrap();
+                let text = shell.run(&["install_btrfs"]).await.unwrap().success().unwrap();
+                assert!(text.starts_with(expected), "{manager} {case}: {text}");
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn dnf_installs_what_it_offers_and_names_the_source_of_the_rest() {
         let mut shell = Shell::open(None).await.unwrap();
         let fakes = r#"rpm() { echo 9; }
