@@ -22,6 +22,9 @@ pub enum RuntimeError {
     /// The host still waits for files of the project.
     #[error("{0}")]
     NoFiles(String),
+    /// The container has data with `x-standby`, which is not open on this host.
+    #[error("the host waits until the project's data is open there")]
+    DataClosed,
     /// The container runs, but its `post_start` has failed. To repeat the start would not run it again.
     #[error("{0}")]
     Hook(String),
@@ -92,6 +95,8 @@ pub struct Creation<'a> {
     pub is_awaited: bool,
     /// See [`fleet_types::Instance::needed_volumes`].
     pub needed_volumes: &'a BTreeSet<String>,
+    /// See [`fleet_types::Spec::uses_standby`].
+    pub uses_standby: bool,
 }
 
 impl Creation<'_> {

@@ -145,6 +145,13 @@ impl Rm {
             Ok(volume)
         };
         let VolumeView { host, role, is_newest, .. } = check().await?;
+        // A volume that the agent can't inspect, as one on a file server, has no standby.
+        if client.host(&host).inspect(name, false).await.is_ok_and(|found| found.has_standby) {
+            bail!(
+                "{name} is among the data of a project with x-standby; \"portolan compose down -v\" deletes all of its volumes"
+            );
+        }
+
         if matches!(role, Role::Current | Role::Other) && !self.yes {
             let what =
                 if is_newest { "has the newest data of its replicas" } else { "is not old data" };

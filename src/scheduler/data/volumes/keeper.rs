@@ -27,6 +27,7 @@ use super::paths;
 use super::shelf::{INCOMING, Shelf};
 use super::verify::verify;
 use crate::files::FileKeeper;
+use crate::pool::Pool;
 use crate::saved_logs::LogKeeper;
 
 /// Maximum number of volumes that are read or written at the same time. Each takes a thread and some MiB.
@@ -46,6 +47,7 @@ struct Inner {
     tasks: Tasks,
     files: FileKeeper,
     logs: LogKeeper,
+    pool: Pool,
     backups: Backups,
     working: Semaphore,
     /// The volumes that data arrives in, each with its bytes so far.
@@ -57,13 +59,14 @@ struct Inner {
 impl Keeper {
     /// Requests run in `tasks`. They are not cancelled with their streams, so none stops halfway. `files` answers
     /// those for the files of projects, and `logs` those for saved logs.
-    pub fn new(tasks: Tasks, files: FileKeeper, logs: LogKeeper) -> Self {
+    pub fn new(tasks: Tasks, files: FileKeeper, logs: LogKeeper, pool: Pool) -> Self {
         let (arriving, renaming) = Default::default();
         Self(Arc::new(Inner {
-            backups: Backups::new(files.root(), &tasks),
+            backups: Backups::new(files.root(), pool.clone(), &tasks),
             tasks,
             files,
             logs,
+            pool,
             working: Semaphore::new(WORKING_MAX),
             arriving,
             renaming,
@@ -98,7 +101,11 @@ impl Keeper {
             Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
-                    let root = shelf.get(&volume).await?.open()?;
+                    let found = shelf.get(&volume).await?;
+                    if is_move {
+                        found.check_movable(&volume)?;
+                    }
+                    let root = found.open()?;
                     shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
                     let from = shelf.user_range().await?;
                     // Without remapping, only the caller knows whether the users have `userns_mode: host`.
@@ -187,7 +194,7 @@ impl Keeper {
             }
             Request::Install(installation) => {
                 let _lock = self.0.renaming.lock().await;
-                shelf.install(installation).await
+                shelf.install(&self.0.pool, installation).await
             }
             Request::Path { path, request } => {
                 let _permit = self.permit()?;
@@ -276,6 +283,7 @@ async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection
         inspection.running.extend(user.runs.then(|| user.name.clone()));
         inspection.foreign.extend(user.is_foreign.then_some(user.name));
     }
+    inspection.has_standby = volume.gate().is_some();
     on_thread(move || {
         let bytes = if measures { measure(&volume.open()?)? } else { 0 };
         Ok(Inspection { has_data: volume.has_data()?, bytes, labels: volume.labels, ..inspection })

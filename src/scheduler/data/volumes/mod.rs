@@ -3,17 +3,23 @@
 //! The agent does this itself, because the Engine's own archives would need a container, drop most extended
 //! attributes, and not wait for the disk. `keeper` answers the requests of [`engines::volumes`], `archive` has the
 //! format, and `shelf` gives data that has arrived the volume's name. `paths` does that for the files and folders that
-//! follow a project to another home host.
+//! follow a project to another home host. `pooled` recognizes the data of projects with `x-standby`, and `refill`
+//! replaces it.
 
 mod archive;
 mod backups;
 mod keeper;
 mod paths;
+mod pooled;
+mod refill;
 mod shelf;
 mod sizes;
 mod verify;
 
+pub(crate) use backups::foreign_writer;
 pub use backups::{Backups, Gate, Seeds, end_pause};
 pub use keeper::Keeper;
+pub use pooled::Pooled;
+pub(crate) use shelf::{OLD, Shelf};
 pub use shelf::{remapped_root, remaps_users};
 pub use sizes::Sizes;

@@ -1,6 +1,7 @@
 //! The volumes of this host's Engine, and their folders.
 //!
-//! An Engine can't rename a volume. So two volumes exchange their folders, which the kernel does at once.
+//! An Engine can't rename a volume. So two volumes exchange their folders, which the kernel does at once. A volume
+//! that is bound into the pool gets copies instead; see `refill`.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,22 +22,44 @@ use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
 
 use super::archive::has_whole_range;
+use super::pooled::{Pooled, closed, make_room};
+use super::refill::Refill;
+use crate::pool::Pool;
 
 /// How long the Engine may take. Deleting many files takes minutes.
 const ANSWER_MAX: Duration = Duration::from_mins(10);
 /// The label of a volume that data arrives in, and of one with data that is out of date. Their value is the
 /// name of the real volume.
 pub(super) const INCOMING: &str = "portolan.incoming";
-const OLD: &str = "portolan.old";
+pub(crate) const OLD: &str = "portolan.old";
 
 /// A volume whose data is a plain folder.
 #[derive(Clone)]
-pub(super) struct Volume {
+pub(crate) struct Volume {
     pub labels: BTreeMap<String, String>,
     pub path: PathBuf,
+    pooled: Option<Pooled>,
 }
 
 impl Volume {
+    /// The gate of its project, if it is among the data of a standby.
+    pub(super) fn gate(&self) -> Option<&Path> {
+        self.pooled.as_ref()?.gate()
+    }
+
+    /// Fails unless its folder is on the Engine's disk, where it can get another name.
+    pub(super) fn check_movable(&self, name: &str) -> Result {
+        match self.pooled {
+            Some(Pooled::Live { .. }) => Err(VolumeError(format!(
+                "{name} has a standby, so it moves only with its project; use \"portolan compose home\""
+            ))),
+            Some(Pooled::Old(_)) => Err(VolumeError(format!(
+                "{name} is old data of a standby; it can only be read with \"portolan volume backup\", or deleted"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn open(&self) -> Result<File> {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let opened = rustix::fs::open(&self.path, flags, Mode::empty());
@@ -75,23 +98,23 @@ impl Volume {
 }
 
 /// A container that has a volume.
-pub(super) struct User {
+pub(crate) struct User {
     pub name: String,
     pub runs: bool,
     pub is_foreign: bool,
 }
 
-pub(super) struct Shelf {
+pub(crate) struct Shelf {
     pub engine: bollard::Docker,
 }
 
 impl Shelf {
-    pub(super) fn connect() -> Result<Self> {
+    pub(crate) fn connect() -> Result<Self> {
         Ok(Self { engine: docker_engine::client()?.with_timeout(ANSWER_MAX) })
     }
 
     /// `None` if the Engine has no such volume.
-    pub(super) async fn find(&self, name: &str) -> Result<Option<Volume>> {
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<Volume>> {
         if !is_volume_name(name) {
             return Err(VolumeError(format!("{name:?} can't be the name of a volume")));
         }
@@ -102,23 +125,28 @@ impl Shelf {
                 "{name} has the driver {driver}; only \"local\" works"
             )));
         }
-        if let Some(option) = volume.options.keys().min() {
+        let pooled = Pooled::of(&volume.options);
+        if pooled.as_ref().is_some_and(Pooled::is_closed) {
+            return Err(closed(name));
+        }
+        if let (None, Some(option)) = (&pooled, volume.options.keys().min()) {
             return Err(VolumeError(format!(
                 "{name} has the option \"{option}\", as for NFS or a bound folder; only a volume without options works"
             )));
         }
         Ok(Some(Volume {
             labels: volume.labels.into_iter().collect(),
-            path: volume.mountpoint.into(),
+            path: pooled.as_ref().map_or(volume.mountpoint.into(), |pooled| pooled.path().into()),
+            pooled,
         }))
     }
 
-    pub(super) async fn get(&self, name: &str) -> Result<Volume> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Volume> {
         self.find(name).await?.ok_or_else(|| VolumeError(format!("there is no volume {name}")))
     }
 
     /// A volume that exists stays as it is.
-    pub(super) async fn create(
+    pub(crate) async fn create(
         &self,
         name: &str,
         labels: BTreeMap<String, String>,
@@ -133,7 +161,7 @@ impl Shelf {
         self.get(&name).await
     }
 
-    async fn remove(&self, name: &str) -> Result {
+    pub(crate) async fn remove(&self, name: &str) -> Result {
         Ok(found(self.engine.remove_volume(name, None::<RemoveVolumeOptions>).await).map(drop)?)
     }
 
@@ -167,7 +195,7 @@ impl Shelf {
         })
     }
 
-    pub(super) async fn users(&self, volume: &str) -> Result<Vec<User>> {
+    pub(crate) async fn users(&self, volume: &str) -> Result<Vec<User>> {
         let filters = Some([("volume".to_owned(), vec![volume.to_owned()])].into());
         let options = ListContainersOptions { all: true, filters, ..Default::default() };
         let users =
@@ -218,12 +246,17 @@ impl Shelf {
         from.exchange(&new).await.map(|()| new)
     }
 
-    pub(super) async fn set_aside(&self, name: &str) -> Result {
+    pub(crate) async fn set_aside(&self, name: &str) -> Result {
+        self.set_aside_as(name, &old_name(name, time::wall_seconds())).await
+    }
+
+    /// Removes a volume. Its data, if it has any, stays in a new volume with the name `old`.
+    pub(crate) async fn set_aside_as(&self, name: &str, old: &str) -> Result {
         let Some(volume) = self.find(name).await? else { return Ok(()) };
+        volume.check_movable(name)?;
         self.check_unused(name, |_| true).await?;
         if volume.has_data()? {
-            let old = old_name(name, time::wall_seconds());
-            self.move_to_old(&volume, name, &old).await?;
+            self.move_to_old(&volume, name, old).await?;
             tracing::info!(name, old, "a volume that is out of date has got another name");
         }
         self.remove(name).await
@@ -231,7 +264,14 @@ impl Shelf {
 
     /// Earlier data never passes through the incoming volume, which may be deleted at any step. So the new data
     /// first gets the name for the old data, and then the two change places.
-    pub(super) async fn install(&self, installation: Installation) -> Result {
+    pub(super) async fn install(&self, pool: &Pool, installation: Installation) -> Result {
+        if let Some(volume) = self.find(&installation.volume).await? {
+            if let Some(gate) = volume.gate() {
+                return Box::pin(self.install_in_pool(pool, gate, &volume, &installation)).await;
+            }
+            volume.check_movable(&installation.volume)?;
+        }
+
         let Installation { volume: name, incoming, inode, labels, old } = installation;
         let holding = async |name: &str| match self.find(name).await? {
             Some(volume) if volume.inode()? == inode => Ok::<_, VolumeError>(Some(volume)),
@@ -252,6 +292,64 @@ impl Shelf {
             new.exchange(&volume).await?;
         }
         self.discard(&incoming).await
+    }
+
+    async fn install_in_pool(
+        &self,
+        pool: &Pool,
+        gate: &Path,
+        volume: &Volume,
+        installation: &Installation,
+    ) -> Result {
+        let refill = Refill::new(gate, &volume.path, installation);
+        let mut result = Ok(());
+        if !refill.is_done()? {
+            result = self.refill(pool, volume, installation, &refill).await;
+        }
+
+        let tidied = on_thread(move || Ok(refill.tidy()?)).await;
+        result.and(tidied)?;
+        self.discard(&installation.incoming).await
+    }
+
+    async fn refill(
+        &self,
+        pool: &Pool,
+        volume: &Volume,
+        installation: &Installation,
+        refill: &Refill,
+    ) -> Result {
+        let Installation { volume: name, incoming, inode, old, .. } = installation;
+        self.check_unused(name, |user| user.runs).await?;
+        let arrived = match self.find(incoming).await? {
+            Some(arrived) if arrived.inode()? == *inode => arrived.path,
+            _ => {
+                return Err(VolumeError(format!(
+                    "the data that has arrived in {incoming} is gone"
+                )));
+            }
+        };
+
+        make_room(pool, &arrived).await?;
+        let staging = refill.clone();
+        on_thread(move || staging.stage(&arrived)).await?;
+
+        if volume.has_data()? {
+            let kept = self.create(old, [(OLD.to_owned(), name.clone())].into()).await?;
+            kept.check_movable(old)?;
+            if !kept.has_data()? {
+                let keeping = refill.clone();
+                on_thread(move || keeping.keep_former(&kept.path)).await?;
+            } else if kept.labels.get(OLD) != Some(name) {
+                // With that label, it is the copy that an earlier attempt has made.
+                return Err(VolumeError(format!("there is a volume {old} already")));
+            }
+        }
+
+        // The copies may have taken long, and a container would keep the former folder.
+        self.check_unused(name, |user| user.runs).await?;
+        let exchanging = refill.clone();
+        on_thread(move || Ok(exchanging.exchange()?)).await
     }
 }
 

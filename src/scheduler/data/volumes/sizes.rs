@@ -10,6 +10,7 @@ use base::time;
 use tokio::time::Instant;
 
 use super::archive::measure;
+use super::pooled::Pooled;
 
 /// The first pause between two measurements. It doubles up to the longest, because each looks at all files.
 const PAUSE_MIN: Duration = Duration::from_mins(1);
@@ -53,9 +54,14 @@ impl Sizes {
 
 /// `None` if the data is elsewhere, as on a file server. The size has two digits, so that the host's record seldom changes.
 fn size(volume: &Path) -> Option<u64> {
-    let data =
-        (!volume.join("opts.json").exists()).then(|| File::open(volume.join("_data")))?.ok()?;
-    let bytes = measure(&data).ok()?;
+    let folder = match std::fs::read(volume.join("opts.json")) {
+        Ok(options) => {
+            let options: serde_json::Value = serde_json::from_slice(&options).ok()?;
+            Pooled::at(Path::new(options["MountDevice"].as_str()?))?.path().to_owned()
+        }
+        Err(_) => volume.join("_data"),
+    };
+    let bytes = measure(&File::open(folder).ok()?).ok()?;
     Some(bytes.next_multiple_of(10_u64.pow(bytes.max(10).ilog10() - 1)))
 }
 
@@ -64,20 +70,30 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_volume_is_measured_unless_it_has_options() {
+    async fn a_volume_is_measured_unless_its_data_is_elsewhere() {
         let (root, mut sizes) = (tempfile::tempdir().unwrap(), Sizes::default());
         for (volume, file) in [("plain", "_data/rows"), ("remote", "opts.json")] {
             let folder = root.path().join("volumes").join(volume);
             std::fs::create_dir_all(folder.join("_data")).unwrap();
             std::fs::write(folder.join(file), vec![1; 1_030_000]).unwrap();
         }
-        let volumes = ["plain", "remote"].map(|name| (name.to_owned(), ())).into();
+        let [pooled, device] = ["volumes/pooled", "delivered-standby/shop/volumes/pooled"]
+            .map(|name| root.path().join(name));
+        for folder in [&pooled, &device] {
+            std::fs::create_dir_all(folder).unwrap();
+        }
+        std::fs::write(device.join("rows"), vec![1; 2_030_000]).unwrap();
+        let options = serde_json::json!({ "MountDevice": device }).to_string();
+        std::fs::write(pooled.join("opts.json"), options).unwrap();
+
+        let volumes = ["plain", "pooled", "remote"].map(|name| (name.to_owned(), ())).into();
         assert!(sizes.of(root.path(), &volumes).is_empty());
         tokio::time::advance(PAUSE_MIN).await;
         sizes.of(root.path(), &volumes);
         while !sizes.measuring.as_ref().unwrap().is_finished() {
             std::thread::yield_now();
         }
-        assert_eq!(sizes.of(root.path(), &volumes), [("plain".to_owned(), 1_100_000)].into());
+        let expected = [("plain".to_owned(), 1_100_000), ("pooled".to_owned(), 2_100_000)];
+        assert_eq!(sizes.of(root.path(), &volumes), expected.into());
     }
 }

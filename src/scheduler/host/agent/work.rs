@@ -195,6 +195,7 @@ impl<R: Runtime> Work<R> {
             RuntimeError::Unreachable(_)
             | RuntimeError::NoImage(_)
             | RuntimeError::NoFiles(_)
+            | RuntimeError::DataClosed
             | RuntimeError::PreStop(_) => None,
         }
     }
@@ -319,6 +320,7 @@ impl<R: Runtime> Work<R> {
                         predecessor: predecessor.as_deref(),
                         is_awaited: instance.rollout.predecessor.is_some(),
                         needed_volumes: &instance.needed_volumes,
+                        uses_standby: instance.spec.uses_standby,
                     };
                     runtime.create(creation).await?;
                 }
@@ -431,6 +433,12 @@ impl Memory {
         match result {
             // Another order has come meanwhile, and gets an attempt of its own.
             Err(RuntimeError::PreStart(_)) if self.pre_start.is_none() => {}
+            // The pause doesn't grow, because it would add to the downtime when the data opens.
+            Err(error @ RuntimeError::DataClosed) => {
+                self.error = Some(error);
+                self.retry_at = Some(time::now() + pause(FAILURES_TO_REPORT));
+                return;
+            }
             Err(error) => {
                 self.failures = self.failures.saturating_add(1);
                 if self.failures == FAILURES_TO_REPORT {

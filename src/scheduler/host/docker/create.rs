@@ -11,14 +11,15 @@ use bollard::query_parameters::CreateContainerOptions;
 use engines::found;
 use fleet_types::template::{Endpoint, NamedVolume, Template};
 use fleet_types::{Placeholders, labels};
-use host_data::volumes::{Gate, Seeds};
+use host_data::pool;
+use host_data::volumes::{Gate, Pooled, Seeds};
 use tokio::time::sleep;
 
 use super::engine::{Engine, Result, ask, failure, is_conflict};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
-use super::{bindings, request};
+use super::{bindings, request, standby};
 use crate::runtime::{Creation, RuntimeError};
 
 /// How long a new network of the cluster may take to appear in the Engine.
@@ -29,24 +30,27 @@ impl Docker {
     /// The first container after a restore gets the restored anonymous volumes.
     pub(super) async fn create_container(&self, creation: Creation<'_>) -> Result<String> {
         let Creation { project, template, .. } = creation;
-        let is_one_off = template
-            .request
-            .get("Labels")
-            .is_some_and(|all| all[labels::COMPOSE_ONE_OFF] == "True");
-        if is_one_off || creation.predecessor.is_some() {
-            return self.create_with(creation, BTreeMap::new()).await;
+        let data = self.wait_for_gate(creation).await?;
+        let data = data.as_ref();
+        let is_pooled = data.is_some_and(|data| standby::has_anonymous_part(data, template));
+        if is_pooled || request::is_one_off(template) || creation.predecessor.is_some() {
+            return self.create_with(creation, data, BTreeMap::new()).await;
         }
         let seeds = Seeds::of(self.options.files.root(), project, request::service(template));
         let failed = |error| {
             RuntimeError::Failed(format!("can't use the list of restored volumes: {error}"))
         };
-        let id = self.create_with(creation, seeds.read().map_err(failed)?).await?;
-        seeds.remove().map(|()| id).map_err(failed)
+        let replica_seeds = seeds.of_replica(creation.number);
+        let mut inherited = replica_seeds.read().map_err(failed)?;
+        inherited.append(&mut seeds.read().map_err(failed)?);
+        let id = self.create_with(creation, data, inherited).await?;
+        replica_seeds.remove().and(seeds.remove()).map(|()| id).map_err(failed)
     }
 
     async fn create_with(
         &self,
         creation: Creation<'_>,
+        data: Option<&pool::Gate>,
         inherited: BTreeMap<String, String>,
     ) -> Result<String> {
         let Creation { project, instance, incarnation, number, template, .. } = creation;
@@ -64,6 +68,10 @@ impl Docker {
                 findings.inherited.extend(anonymous_volumes(predecessor));
             }
         }
+        // In the pool, a replica finds its anonymous volumes by its number.
+        if data.is_some_and(|data| standby::has_anonymous_part(data, template)) {
+            findings.inherited.clear();
+        }
         let placeholders = Placeholders {
             node_id: &self.options.node_id,
             node_name: &self.options.node_name,
@@ -77,12 +85,7 @@ impl Docker {
         for endpoint in &template.endpoints {
             self.wait_for_network(&engine, endpoint).await?;
         }
-        for (name, volume) in &template.volumes {
-            let name = if template.has_placeholders { &placeholders.fill(name) } else { name };
-            let created = create_volume(&engine, creation, name, volume).await;
-            self.touch(None);
-            created?;
-        }
+        self.create_volumes(&engine, creation, data, &placeholders).await?;
         let folders = self.folders_of([project, instance, incarnation]);
         findings.sources = self.sources(&folders, project, template);
         // A changed original stays in use even if the new template comes from another machine.
@@ -93,8 +96,14 @@ impl Docker {
                 source.clone_from(&file.path);
             }
         }
+        if let Some(data) = data {
+            standby::prefer_originals(data, template, &mut findings.sources);
+        }
         self.wait_for_files(&folders, project, template, &findings.sources).await?;
         let mut body = request::build(creation, &findings, &placeholders)?;
+        if let Some(data) = data {
+            Box::pin(standby::redirect(&engine, data, creation, &mut body)).await?;
+        }
         self.bind_ports(template, &mut body);
         if template.uses_store {
             super::store_ports::grant(&mut body)?;
@@ -113,6 +122,25 @@ impl Docker {
             join_networks(&engine, &created, template).await?;
         }
         Ok(id)
+    }
+
+    async fn create_volumes(
+        &self,
+        engine: &Engine,
+        creation: Creation<'_>,
+        data: Option<&pool::Gate>,
+        placeholders: &Placeholders<'_>,
+    ) -> Result {
+        let template = creation.template;
+        let open = data.cloned().or_else(|| self.gate(creation.project));
+        for (name, volume) in &template.volumes {
+            let name = if template.has_placeholders { &placeholders.fill(name) } else { name };
+            let bound = open.as_ref().and_then(|open| open.volume_options(name));
+            let created = create_volume(engine, creation, name, volume, bound).await;
+            self.touch(None);
+            created?;
+        }
+        Ok(())
     }
 
     fn bind_ports(&self, template: &Template, body: &mut ContainerCreateBody) {
@@ -191,14 +219,24 @@ impl Docker {
     }
 }
 
+/// `bound` has the options of a volume whose data is in the pool.
 async fn create_volume(
     engine: &Engine,
     creation: Creation<'_>,
     name: &str,
     volume: &NamedVolume,
+    bound: Option<BTreeMap<String, String>>,
 ) -> Result {
     let NamedVolume { is_external, driver, options, labels: own } = volume.clone();
+    let is_part = bound.is_some();
+    let options = bound.unwrap_or(options);
     if let Some(old) = ask(async { found(engine.client.inspect_volume(name).await) }).await? {
+        if is_part && !matches!(Pooled::of(&old.options), Some(Pooled::Live { .. })) {
+            return Err(RuntimeError::Failed(format!(
+                "the volume {name} was created anew outside of x-standby, so it lacks the project's data; \
+                 on that host, \"docker volume rm {name}\" deletes it, and the data comes back"
+            )));
+        }
         let is_same = old.options.into_iter().collect::<BTreeMap<_, _>>() == options
             && (driver.is_empty() || driver == old.driver);
         if !is_same && !is_external {
@@ -208,7 +246,9 @@ async fn create_volume(
     } else if is_external {
         return Err(RuntimeError::Failed(format!("the host lacks the external volume {name}")));
     }
-    creation.allow_new_volume(name)?;
+    if !is_part {
+        creation.allow_new_volume(name)?;
+    }
 
     let version = (labels::COMPOSE_VERSION.to_owned(), labels::REFERENCE_VERSION.to_owned());
     let declared = (labels::DECLARED.to_owned(), "true".to_owned());

@@ -8,6 +8,7 @@ use bollard::query_parameters::ListVolumesOptions;
 use fleet_types::{Port, labels};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use host_data::saved_logs::LogKeeper;
+use host_data::volumes::Pooled;
 
 use super::engine::{Engine, Result, ask};
 use super::observe;
@@ -29,7 +30,13 @@ impl Docker {
         };
         let mut inventory = match cached {
             Some((inventory, read_at)) if read_at == changes => inventory,
-            _ => read(&engine, &self.options.node_id).await?,
+            _ => {
+                let mut inventory = read(&engine, &self.options.node_id).await?;
+                if let Some(pool) = &self.options.pool {
+                    inventory.standby = Some(Box::pin(pool.support()).await);
+                }
+                inventory
+            }
         };
         let files = inventory.files.insert(self.options.files.inventory());
         files.has_restic = Some(engines::backups::Restic::is_installed());
@@ -56,6 +63,10 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let mut inventory = Inventory { platform, capacity, ..Inventory::default() };
     let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
     for mut volume in volumes.into_iter().flatten().filter(|volume| !is_anonymous(&volume.name)) {
+        // Such a volume has no data on this host, and must not count as a second one with its name.
+        if Pooled::of(&volume.options).is_some_and(|pooled| pooled.is_closed()) {
+            continue;
+        }
         inventory.volumes.insert(volume.name, volume.labels.remove(labels::COMPOSE_PROJECT));
     }
     let networks = ask(engine.client.list_networks(None)).await?.into_iter();

@@ -37,6 +37,12 @@ pub(super) struct MountNotes {
     pub(super) has_secrets: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) originals: Vec<MountedOriginal>,
+    /// Whether it mounts data with `x-standby`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) uses_standby: bool,
+    /// Whether its anonymous volumes are among that data. The Engine's volumes are then only bound to it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_pooled_anonymous: bool,
 }
 
 /// A travelling file that the container may change.

@@ -69,6 +69,11 @@ pub(super) fn service(template: &Template) -> &str {
     all.and_then(|all| all.get(labels::COMPOSE_SERVICE)?.as_str()).unwrap_or_default()
 }
 
+/// Whether the template is that of `compose run`.
+pub(super) fn is_one_off(template: &Template) -> bool {
+    template.request.get("Labels").is_some_and(|all| all[labels::COMPOSE_ONE_OFF] == "True")
+}
+
 /// Refuses a template that needs a newer Engine.
 pub(super) fn check_version(template: &Template, api: u32) -> Result {
     fn has(object: &Map<String, Value>, field: &str) -> bool {
@@ -289,6 +294,7 @@ mod tests {
     fn built(findings: &Findings, is_singleton: bool) -> Value {
         let creation = Creation {
             is_awaited: false,
+            uses_standby: false,
             needed_volumes: &[].into(),
             project: "p",
             instance: "p-web-1",

@@ -18,6 +18,7 @@ use fleet_types::template::{Credentials, Template};
 use fleet_types::{Sample, labels};
 use futures::StreamExt as _;
 use host_data::files::FileKeeper;
+use host_data::pool::Pool;
 use host_data::saved_logs::LogKeeper;
 use overlay::Overlay;
 use parking_lot::Mutex;
@@ -55,6 +56,8 @@ pub struct DockerOptions {
     pub files: FileKeeper,
     /// What keeps the logs of removed containers. With `None`, none is saved.
     pub logs: Option<LogKeeper>,
+    /// What keeps the data of projects with `x-standby`. With `None`, the host can't have any.
+    pub pool: Option<Pool>,
     /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
     pub secrets: PathBuf,
     /// The node's id.
@@ -349,6 +352,7 @@ impl Runtime for Docker {
     async fn pre_start(&self, id: &str, template: &Template) -> Result {
         let engine = self.engine().await?;
         let found = self.inspect_own(&engine, id).await?.ok_or_else(gone)?;
+        self.check_gate(&found)?;
         self.bring_files(&found, template).await?;
         Box::pin(pre_start::run(&engine, &found, template)).await
     }
@@ -364,12 +368,14 @@ impl Runtime for Docker {
             self.touch(Some(id));
             return self.wait_for_names(&engine, id).await;
         }
+        self.check_gate(&found)?;
         self.bring_files(&found, template).await?;
         join_networks(&engine, &found, template).await?;
         self.follow_store(id, Some(&found)).await;
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));
-        started.map_err(failure)?;
+        // A start that fails because the data has just been closed is not the container's fault.
+        started.map_err(|error| self.check_gate(&found).err().unwrap_or_else(|| failure(error)))?;
         let hooks =
             hooks::run(&engine, id, "post_start", &template.post_start, POST_START_MAX).await;
         hooks.map_err(|error| RuntimeError::Hook(error.to_string()))?;
@@ -393,7 +399,14 @@ impl Runtime for Docker {
             // An agent that was killed may have left the container of a step, which would keep the volumes in use.
             pre_start::remove(&engine, id).await?;
         }
-        let options = RemoveContainerOptions { v: with_volumes, ..Default::default() };
+        // The data goes first, because only the container tells a later attempt that there is any.
+        if with_volumes && notes.has_pooled_anonymous && !container.report.phase.is_alive() {
+            self.purge_anonymous(&old).await?;
+        }
+
+        // The Engine deletes no data with a volume that is bound into the pool, and the next container gets its own.
+        let v = with_volumes || notes.has_pooled_anonymous;
+        let options = RemoveContainerOptions { v, ..Default::default() };
         let removed = engine.client.remove_container(id, Some(options)).await;
         self.touch(self.is_own(&old).then_some(id));
         found(removed).map_err(failure)?;

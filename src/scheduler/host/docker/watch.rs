@@ -16,6 +16,7 @@ use engines::found;
 use fleet_types::{Phase, labels};
 use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use host_data::pool::Pool;
 use host_data::volumes::Sizes;
 use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
@@ -143,6 +144,16 @@ impl Cache {
     fn mark(&mut self, id: &str) {
         self.marks += 1;
         self.outdated.insert(id.to_owned(), self.marks);
+    }
+
+    /// Notes that a gate has opened or closed. That changes the inventory, and may explain why containers have exited.
+    fn note_gate(&mut self) {
+        let users = self.containers.iter().filter(|(_, cached)| cached.notes.uses_standby);
+        for id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.mark(&id);
+        }
+        self.host_changes += 1;
+        self.has_news = true;
     }
 
     /// Takes in the events that have arrived.
@@ -400,8 +411,9 @@ impl Docker {
             && observed.has_error
             && observed.notes.has_secrets
             && !self.folders(&observed.container).has_secrets();
-        observed.container.was_interrupted =
-            lacks_secrets || observed.was_interrupted(before.as_ref(), outage);
+        observed.container.was_interrupted = lacks_secrets
+            || self.was_stopped_by_gate(&found, &observed)
+            || observed.was_interrupted(before.as_ref(), outage);
         self.note_run(&mut cache.roles, &observed.container);
         cache.containers.insert(id, observed);
         Ok(())
@@ -426,6 +438,9 @@ impl Docker {
                 () = event => {}
                 () = self.wake.notified() => {}
                 () = self.serving_changed() => return,
+                Some(()) = OptionFuture::from(self.options.pool.as_ref().map(Pool::changed)) => {
+                    self.cache.lock().note_gate();
+                }
                 () = sleep_until(next_tick) => {
                     let is_cut_off = self.is_cut_off();
                     let mut cache = self.cache.lock();

@@ -10,6 +10,8 @@ use engines::backups::ServiceData;
 use engines::volumes::Result;
 use fleet_types::labels;
 
+use super::super::pooled::owners_path;
+
 /// A container of this host.
 pub(super) struct Container(ContainerSummary);
 
@@ -94,7 +96,7 @@ impl Container {
     pub(super) fn targets_of(&self, path: &Path) -> Vec<String> {
         let all = self.0.mounts.iter().flatten();
         let own = all.filter(|mount| {
-            mount.source.as_ref().is_some_and(|source| real(Path::new(source)) == path)
+            mount.source.as_ref().is_some_and(|source| real(Path::new(source)) == real(path))
         });
         own.filter_map(|mount| mount.destination.clone()).collect()
     }
@@ -122,8 +124,20 @@ impl Container {
     }
 }
 
+/// The name of a running container that can write to a path, and that Portolan has not started.
+pub(crate) async fn foreign_writer(engine: &Docker, path: &Path) -> Result<Option<String>> {
+    let mut writers = Container::using(engine, &[path.to_owned()], false).await?.into_iter();
+    let foreign = writers.find(|writer| writer.is_alive() && writer.service().is_none());
+    Ok(foreign.map(|writer| writer.name().to_owned()))
+}
+
+/// One name for all ways to a path. The data of a bind mount with a standby is both in the pool and at its own path.
 fn real(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    match owners_path(&real) {
+        Some(own) => own.canonicalize().unwrap_or(own),
+        None => real,
+    }
 }
 
 fn reaches(mount: &MountPoint, paths: &[PathBuf]) -> bool {

@@ -5,7 +5,7 @@
 //! itself (`direct`). A `command` needs neither.
 //!
 //! `restore` puts data back, and `trial` starts a service on a backup. `repository` keeps the backups of another host, and `gate`
-//! keeps containers from starting on a removed one. Start reading at `worker`.
+//! keeps containers from starting on a removed one. `standby` has what differs for paths with `x-standby`. Start reading at `worker`.
 
 mod command;
 mod containers;
@@ -19,10 +19,12 @@ mod restore_paths;
 mod room;
 mod save;
 mod sources;
+mod standby;
 mod trial;
 mod worker;
 mod working_copy;
 
+pub(crate) use containers::foreign_writer;
 pub use freeze::end_pause;
 pub use gate::Gate;
 pub use restore::Seeds;

@@ -19,25 +19,53 @@ use fleet_types::volumes::old_name;
 use super::super::archive::Owners;
 use super::super::shelf::INCOMING;
 use super::containers::Container;
-use super::restore_paths::{
-    below, bring_path, bring_volume, create_parents, install_around, waiting,
-};
+use super::restore_paths::{below, bring_path, bring_volume, create_parents, waiting};
 use super::room;
 use super::worker::{Server, Working};
 use crate::files::{present, remove_all};
 
 /// The folder for a backup of which some is missing.
 const PARTIAL: &str = "partial";
+/// The extension of the folder with the seeds of a service's replicas.
+const REPLICAS: &str = "replicas";
 /// This file tells a copy that it has to become the primary, although its data is that of a replica.
 const RESTORED: &str = ".portolan-restored";
 
 /// The restored anonymous volumes of a service that has no container on this host yet. Its first one takes them.
+/// A replica has its own when a conversion for `x-standby` has removed its container.
 pub struct Seeds(PathBuf);
 
 impl Seeds {
     /// `files` is the folder with the files of projects.
     pub fn of(files: &Path, project: &str, service: &str) -> Self {
         Self(files.join("restored").join(hash(format!("{project}/{service}").as_bytes())))
+    }
+
+    /// The seeds of one replica of this service.
+    #[must_use]
+    pub fn of_replica(&self, number: u32) -> Self {
+        Self(self.0.with_extension(REPLICAS).join(number.to_string()))
+    }
+
+    /// The numbers of the replicas that have seeds.
+    pub(crate) fn replicas(&self) -> io::Result<Vec<u32>> {
+        let mut numbers = Vec::new();
+        for entry in present(fs::read_dir(self.0.with_extension(REPLICAS)))?.into_iter().flatten() {
+            if let Ok(number) = entry?.file_name().to_string_lossy().parse() {
+                numbers.push(number);
+            }
+        }
+        Ok(numbers)
+    }
+
+    /// Adds volumes. They replace those with the same paths.
+    pub(crate) fn add(&self, mut volumes: BTreeMap<String, String>) -> io::Result<()> {
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        let mut all = self.read()?;
+        all.append(&mut volumes);
+        self.write(&all)
     }
 
     /// The names of the volumes, by their paths in the container.
@@ -159,6 +187,8 @@ impl Working<'_> {
                 self.install(server, data, step, &arrived).await?
             };
             server.report(Event::Resume).await?;
+
+            let earlier = self.take_out_of_pool(data, earlier).await;
             Ok(earlier.iter().map(|name| format!("the earlier data stays as {name}")).collect())
         };
         let result = Box::pin(result).await;
@@ -210,13 +240,20 @@ impl Working<'_> {
                     };
                     present.get(target).ok_or_else(gone)?.clone()
                 }
+                (Part::Anonymous(_), None) if self.has_pooled_anonymous(data) => {
+                    return Err(failure(
+                        "with x-standby, anonymous volumes are restored only while the service has a container; \
+                         run \"portolan compose up -d\" first",
+                    ));
+                }
                 (Part::Anonymous(target), None) => arrived
                     .seeds
                     .entry(target.clone())
                     .or_insert_with(|| hash(&time::random().to_le_bytes()))
                     .clone(),
                 (Part::Path(path), _) => {
-                    let path = PathBuf::from(path);
+                    let path = self.place_of(data, path)?;
+                    self.make_room_at(&path, &source).await?;
                     arrived
                         .paths
                         .push(on_thread(move || bring_path(&source, &path, owners)).await?);
@@ -277,13 +314,12 @@ impl Working<'_> {
             found.ok_or_else(|| failure("the service no longer has that volume"))?;
         let source = content(fetched, name_in_snapshot(&part, step.inside.as_deref()))?;
         let owners = self.owners(data, fetched).await?;
+        self.make_room_at(&folder, &source).await?;
         self.stop_users(server, data, std::slice::from_ref(&folder)).await?;
         let path = below(&folder, Path::new(step.inside.as_deref().unwrap_or_default()))?;
         create_parents(&source, &path, owners.is_some())?;
-        let spared = step.spared.clone();
-        let earlier =
-            on_thread(move || install_around(&bring_path(&source, &path, owners)?, &spared));
-        Ok(Vec::from_iter(earlier.await?))
+        let path = on_thread(move || bring_path(&source, &path, owners)).await?;
+        Ok(Vec::from_iter(self.install_path(data, path, &step.spared).await?))
     }
 
     /// Returns the names of the earlier data.
@@ -304,14 +340,13 @@ impl Working<'_> {
         }
         let mut earlier = Vec::new();
         for path in arrived.paths.clone() {
-            let spared = step.spared.clone();
-            earlier.extend(on_thread(move || install_around(&path, &spared)).await?);
+            earlier.extend(self.install_path(data, path, &step.spared).await?);
         }
         if !arrived.seeds.is_empty() {
             Seeds::of(self.files, &data.project, &data.service).write(&arrived.seeds)?;
         }
         for installation in &arrived.volumes {
-            self.shelf.install(installation.clone()).await?;
+            self.shelf.install(self.pool, installation.clone()).await?;
             earlier.extend(
                 self.shelf
                     .find(&installation.old)

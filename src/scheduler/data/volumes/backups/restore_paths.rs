@@ -2,29 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter};
+use std::io;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use base::time;
-use engines::volumes::{Packed, Result, UserRange, VolumeError};
+use engines::volumes::{Result, UserRange, VolumeError};
 use fleet_types::volumes::old_name;
 use rustix::fs::{CWD, RenameFlags};
 
-use super::super::archive::{Owners, Reading, pack_for, unpack};
+use super::super::archive::Owners;
 use super::super::paths;
+use super::super::pooled::owners_path;
+use super::super::refill::copy;
 use crate::files::{beside, remove_all};
-
-/// Copies a file or a folder into an empty folder.
-pub(super) fn copy(source: &Path, to: &File, owners: Owners) -> Result<Packed> {
-    let ((reader, writer), source) = (io::pipe()?, paths::open(source)?);
-    std::thread::scope(|scope| {
-        let packing =
-            scope.spawn(|| pack_for(owners, &source, BufWriter::new(writer), Reading::Plain));
-        unpack(BufReader::new(reader), to, true)?;
-        Ok(packing.join().map_err(|_panic| VolumeError("a thread has failed".to_owned()))??)
-    })
-}
 
 /// Fills the empty folder of a volume, and returns its inode.
 pub(super) fn bring_volume(source: &Path, folder: &Path, owners: Option<Owners>) -> Result<u64> {
@@ -71,9 +62,11 @@ fn is_disk(path: &Path) -> bool {
 /// Returns the name of the earlier data, if there was any. That never has the name which a later attempt deletes.
 fn install_path(path: &Path) -> Result<Option<String>> {
     let (new, mut earlier) = (waiting(path), None);
+    // In the pool, even an empty folder is exchanged, because a snapshot that lacks a part can't be opened.
+    let is_pooled = owners_path(path).is_some();
     if is_disk(path) {
         paths::receive(path, true, |root| copy(&new, root, Owners::default()))?;
-    } else if path.exists() && fs::remove_dir(path).is_err() {
+    } else if path.exists() && (is_pooled || fs::remove_dir(path).is_err()) {
         let old = earlier.insert(old_name(&path.to_string_lossy(), time::wall_seconds()));
         paths::rename_to_new(&new, Path::new(old))?;
         let exchanged =

@@ -35,7 +35,7 @@ impl Working<'_> {
         for part in &data.parts {
             let source = match part {
                 Part::Volume(name) => self.shelf.get(&data.volume(name)).await?.path,
-                Part::Path(path) => tokio::fs::canonicalize(path)
+                Part::Path(path) => tokio::fs::canonicalize(self.place_of(data, path)?)
                     .await
                     .map_err(|error| failure(format!("{path}: {error}")))?,
                 Part::Anonymous(_) | Part::Output => continue,

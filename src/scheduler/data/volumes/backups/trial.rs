@@ -16,9 +16,9 @@ use fleet_types::template::{DeliveryKind, Template};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout_at};
 
+use super::super::refill::copy;
 use super::command;
 use super::restore::delete;
-use super::restore_paths::copy;
 use super::worker::{Server, Working};
 use crate::files::{deliver, remap_owners};
 

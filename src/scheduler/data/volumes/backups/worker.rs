@@ -36,6 +36,7 @@ use super::restore::delete;
 use super::room::Guard;
 use super::{repository, room};
 use crate::files::{present, remove_all};
+use crate::pool::Pool;
 
 pub(super) const FOLDER: &str = "backups";
 const RESTIC_FOLDER: &str = "host";
@@ -45,6 +46,7 @@ pub struct Backups {
     /// The folder with the files of projects.
     files: PathBuf,
     folder: PathBuf,
+    pool: Pool,
     /// Where the restic of the present work connects.
     listener: Mutex<Option<Arc<UnixListener>>>,
     guard: Arc<Guard>,
@@ -55,6 +57,7 @@ pub(super) struct Working<'a> {
     pub shelf: Shelf,
     pub restic: Restic,
     pub files: &'a Path,
+    pub pool: &'a Pool,
     /// `backups` in the agent's data folder.
     pub folder: &'a Path,
     /// The folder with all working copies. It is on the disk of the volumes, so that files can be cloned and moved.
@@ -96,12 +99,12 @@ impl Backups {
     }
 
     /// `files` is the folder with the files of projects. This ends a pause that a crash has left.
-    pub(crate) fn new(files: &Path, tasks: &Tasks) -> Self {
+    pub(crate) fn new(files: &Path, pool: Pool, tasks: &Tasks) -> Self {
         let folder = files.with_file_name(FOLDER);
         thaw_all(files);
         let guard = Guard::new(folder.join("copies"));
         tasks.spawn_until_shutdown(Arc::clone(&guard).run());
-        Self { files: files.to_owned(), folder, listener: Mutex::default(), guard }
+        Self { files: files.to_owned(), folder, pool, listener: Mutex::default(), guard }
     }
 
     pub(crate) async fn serve(&self, request: Request, mut stream: DuplexStream) -> Result {
@@ -155,7 +158,14 @@ impl Backups {
         create_private(&copies)?;
         self.guard.watch(&copies)?;
         Gate::of(&self.files).arm()?;
-        let working = Working { shelf, restic, files: &self.files, folder: &self.folder, copies };
+        let working = Working {
+            shelf,
+            restic,
+            files: &self.files,
+            pool: &self.pool,
+            folder: &self.folder,
+            copies,
+        };
         working.end_test().await?;
         Box::pin(working.carry_out(work, server)).await
     }
