@@ -29,6 +29,7 @@ mod rights;
 mod scripts;
 mod settings;
 mod shop;
+mod standby;
 pub(super) mod team;
 mod tokens;
 mod tools;
