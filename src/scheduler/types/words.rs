@@ -98,6 +98,7 @@ impl ProjectView {
         };
         let why =
             container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
+        let why = why.or_else(|| container.report.hold.clone());
         why.or_else(waiting).unwrap_or_else(|| instance.history.reason.clone())
     }
 

@@ -13,6 +13,7 @@ use client::{
     Batch, Client, Lease, LeaseError, LeaseOptions, Raw, Record as _, StoreError, Stored,
 };
 use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
+use fleet_types::standby::Machine;
 use fleet_types::{Assignment, Host, Status, keys};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -22,6 +23,7 @@ use super::reconcile::Reconciler;
 use crate::Candidates;
 use crate::Docker;
 use crate::runtime::Runtime;
+use crate::standby::{Standbys, Supervisor};
 use crate::store;
 
 /// How often a host looks whether the store still has what it has written. A restore takes that back.
@@ -83,28 +85,55 @@ enum LinkError {
 }
 
 impl HostAgent {
-    /// Does what [`Self::run`] does, with a Docker Engine.
-    pub fn run_on_docker(self, docker: Docker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
-        Box::pin(self.run(docker, shutdown))
+    /// Does what [`Self::run_with`] does, with a Docker Engine.
+    pub fn run_on_docker(
+        self,
+        docker: Docker,
+        standbys: Option<Standbys>,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_with(docker, standbys, shutdown))
+    }
+
+    /// Does what [`Self::run_with`] does, on a host that takes no part in `x-standby`.
+    pub async fn run(self, runtime: impl Runtime, shutdown: Shutdown) {
+        self.run_with(runtime, None, shutdown).await;
     }
 
     /// Runs until the shutdown. The containers and the lease go on then, for the next start.
-    pub async fn run(self, runtime: impl Runtime, mut shutdown: Shutdown) {
+    pub async fn run_with(
+        self,
+        runtime: impl Runtime,
+        standbys: Option<Standbys>,
+        mut shutdown: Shutdown,
+    ) {
         let first =
             Desired { assignments: None, singletons_until: time::now() + SINGLETON_PATIENCE };
         let (desired, observed) =
             (watch::Sender::new(first), watch::Sender::new(Observed::default()));
         let runtime = Arc::new(runtime);
-        let reconciler = Reconciler::new(Arc::clone(&runtime), self.client.clone());
+        let machine = Machine { name: self.name.clone(), id: self.id.clone() };
+        let standby = Supervisor::new(standbys, self.client.clone(), machine);
+        let mut reconciler = Reconciler::new(Arc::clone(&runtime), self.client.clone());
+        if standby.is_enabled() {
+            reconciler.follow_gates(standby.gates());
+        }
+
+        // The lease and the fence go on while the last snapshots are sent.
+        let leave = async {
+            shutdown.wait().await;
+            standby.leave().await;
+        };
         let mut has_lease = false;
         tokio::select! {
             () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => {}
-            () = Box::pin(self.stay_linked(&desired, &observed, &mut has_lease)) => {}
-            never = Box::pin(self.post_samples(&*runtime, desired.subscribe())) => match never {},
+            () = Box::pin(self.stay_linked(&desired, &observed, &standby, &mut has_lease)) => {}
+            never = Box::pin(self.post_samples(&*runtime, &standby, desired.subscribe())) => match never {},
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
             never = Box::pin(runtime.check_roles()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},
-            () = shutdown.wait() => {}
+            never = Box::pin(standby.run()) => match never {},
+            () = Box::pin(leave) => {}
         }
         // At a shutdown of the machine, the Engine has stopped first, and no container runs.
         let farewell = async {
@@ -135,13 +164,15 @@ impl HostAgent {
         &self,
         desired: &watch::Sender<Desired>,
         observed: &watch::Sender<Observed>,
+        standby: &Supervisor,
         has_lease: &mut bool,
     ) {
         // A host without Docker takes no part.
         drop(observed.subscribe().wait_for(|observed| observed.host.is_some()).await);
         let mut last_problem = LastProblem::default();
         loop {
-            let Err(why) = self.link(desired, observed.subscribe(), has_lease).await;
+            let Err(why) = self.link(desired, observed.subscribe(), standby, has_lease).await;
+            standby.note_end_of_lease();
             desired.send_modify(|desired| desired.assignments = None);
             if last_problem.is_new(&why.to_string()) {
                 tracing::info!(%why, "cannot take orders of the scheduler; trying again");
@@ -155,6 +186,7 @@ impl HostAgent {
         &self,
         desired: &watch::Sender<Desired>,
         observed: watch::Receiver<Observed>,
+        standby: &Supervisor,
         has_lease: &mut bool,
     ) -> Result<Infallible, LinkError> {
         let (client, name) = (&self.client, &self.name);
@@ -177,6 +209,7 @@ impl HostAgent {
         }
         *has_lease = true;
         let renewed = |sent| {
+            standby.note_renewal(sent);
             // A renewal gives the reconciler nothing to do, unless it has stopped singletons.
             desired.send_if_modified(|desired| {
                 std::mem::replace(&mut desired.singletons_until, sent + SINGLETON_PATIENCE)
@@ -187,6 +220,7 @@ impl HostAgent {
         tokio::select! {
             () = lease.keep_alive(LEASE_TTL * 2, renewed) => Err(LeaseError::Ended.into()),
             never = self.follow(desired) => match never {},
+            never = standby.follow() => match never {},
             failed = self.keep_publishing(&lease, host, observed) => failed,
         }
     }

@@ -19,6 +19,7 @@ use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
 use super::work::{Key, StepInput, Work};
 use crate::runtime::{Container, Containers, Runtime, RuntimeError};
+use crate::standby::{Gates, Hold};
 
 /// A singleton starts only if the lease has at least this time left.
 pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
@@ -26,6 +27,8 @@ pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
 const LISTING_MAX: Duration = Duration::from_secs(30);
 /// The pause while the engine doesn't answer.
 const ENGINE_PAUSE: Duration = Duration::from_millis(500);
+/// A container that waits for its data reports that only after this time, because each start has a short wait.
+const HOLD_GRACE: Duration = Duration::from_secs(3);
 /// The time between two comparisons of all projects.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -38,6 +41,10 @@ pub(super) struct Reconciler<R> {
     work: Work<R>,
     handovers: Handovers<R>,
     last_lines: LastLines,
+    /// `None` if this host takes no part in `x-standby`.
+    gates: Option<watch::Receiver<Gates>>,
+    /// Since when containers of each project have waited for their gate.
+    held_since: BTreeMap<String, Instant>,
     /// When all projects are compared next.
     compare_all_at: Instant,
     /// When the next comparison is due.
@@ -55,9 +62,15 @@ impl<R: Runtime> Reconciler<R> {
             work,
             handovers,
             last_lines: LastLines::default(),
+            gates: None,
+            held_since: BTreeMap::new(),
             compare_all_at: time::now(),
             wake_at: time::now(),
         }
+    }
+
+    pub(super) fn follow_gates(&mut self, gates: watch::Receiver<Gates>) {
+        self.gates = Some(gates);
     }
 
     pub(super) async fn run(
@@ -73,7 +86,10 @@ impl<R: Runtime> Reconciler<R> {
                 async { Ok((self.runtime.containers().await?, self.runtime.inventory().await?)) };
             let no_answer = || Err(RuntimeError::Unreachable("it takes too long".to_owned()));
             let found = match timeout(LISTING_MAX, listing).await.unwrap_or_else(|_| no_answer()) {
-                Ok((containers, host)) => {
+                Ok((containers, mut host)) => {
+                    if self.gates.is_none() {
+                        host.standby = None;
+                    }
                     let desired = desired.borrow_and_update().clone();
                     let found = self.compare(&mut projects, &desired, &containers).await;
                     Observed { host: Some(host), ..found }
@@ -97,6 +113,7 @@ impl<R: Runtime> Reconciler<R> {
             tokio::select! {
                 () = self.runtime.changed() => {}
                 _ = desired.changed() => {}
+                () = gates_changed(self.gates.as_mut()) => projects.outdate_all(),
                 () = self.templates.changed() => {}
                 () = self.handovers.finished() => {}
                 () = self.work.finished() => {}
@@ -158,7 +175,7 @@ impl<R: Runtime> Reconciler<R> {
         let assigned = desired.assignments.as_ref().and_then(|all| all.get(name));
         let no_assignment = Assignment::default();
         let assignment = assigned.map_or(Some(&no_assignment), Option::as_deref);
-        let status = if let Some(assignment) = assignment {
+        let mut status = if let Some(assignment) = assignment {
             let foreign = self.work.foreign(name, assignment);
             let found = by_instance(assignment, project.containers.iter().chain(&foreign));
             let may_start_singletons = now + START_MARGIN < desired.singletons_until;
@@ -169,7 +186,8 @@ impl<R: Runtime> Reconciler<R> {
         };
         self.work.forget_unseen(name);
         project.status = None;
-        project.due = self.work.next_retry(name, now);
+        let shown_at = self.delay_holds(name, &mut status);
+        project.due = self.work.next_retry(name, now).into_iter().chain(shown_at).min();
         project.is_at_rest = !self.work.has_calls(name)
             && !self.templates.are_used_by(name)
             && !assignment.is_some_and(is_in_transition);
@@ -178,6 +196,33 @@ impl<R: Runtime> Reconciler<R> {
             self.work.forget_unseen(name);
         }
         assigned.map(|_| status)
+    }
+
+    /// Why an instance may be neither created nor started.
+    fn hold(&self, project: &str, instance: &Instance) -> Option<Hold> {
+        let uses_standby = instance.spec.uses_standby;
+        match &self.gates {
+            Some(gates) => gates.borrow().hold(project, uses_standby),
+            None => uses_standby.then_some(Hold::NotActive),
+        }
+    }
+
+    /// Takes the reasons of short waits out of a status. Returns when they will be shown.
+    fn delay_holds(&mut self, project: &str, status: &mut Status) -> Option<Instant> {
+        if status.reports.values().all(|report| report.hold.is_none()) {
+            self.held_since.remove(project);
+            return None;
+        }
+
+        let now = time::now();
+        let shown_at = *self.held_since.entry(project.to_owned()).or_insert(now) + HOLD_GRACE;
+        if shown_at <= now {
+            return None;
+        }
+        for report in status.reports.values_mut() {
+            report.hold = None;
+        }
+        Some(shown_at)
     }
 
     /// Stops the singletons of a project if the leader may soon start them elsewhere.
@@ -277,6 +322,7 @@ impl<R: Runtime> Reconciler<R> {
             );
         } else if let Some((upcoming, Readiness::Ready(template))) = upcoming.zip(readiness)
             && spares.is_empty()
+            && self.hold(&key.project, upcoming).is_none()
             && report.phase == Phase::Running
             && instance.rollout.predecessor.is_none()
         {
@@ -369,6 +415,12 @@ impl<R: Runtime> Reconciler<R> {
                 return Report { error: Some(super::work::text(&error)), lacks_image, ..report };
             }
         };
+        if (is_start || matches!(step, Step::Create { .. }))
+            && let Some(hold) = self.hold(&key.project, instance)
+        {
+            // A call that has met the closed data is no failure of the container.
+            return Report { hold: Some(hold.to_string()), error: None, ..report };
+        }
         if is_free && step != Step::Wait && !(is_start && is_held) {
             let runs_pre_start = own.is_some_and(|container| needs_pre_start(instance, container));
             self.work.start(
@@ -381,11 +433,20 @@ impl<R: Runtime> Reconciler<R> {
     }
 }
 
+async fn gates_changed(gates: Option<&mut watch::Receiver<Gates>>) {
+    if let Some(gates) = gates
+        && gates.changed().await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await;
+}
+
 /// Whether an order is in the middle of its steps.
 fn is_under_way(report: &Report) -> bool {
     let has_result =
         report.rollout_status.as_ref().is_some_and(|(_, status)| *status != RolloutStatus::Pending);
-    report.order == 0 && report.error.is_none() && !has_result
+    report.order == 0 && report.error.is_none() && report.hold.is_none() && !has_result
 }
 
 /// Whether the reports on an assignment can change while its containers don't.

@@ -6,18 +6,21 @@ use std::convert::Infallible;
 use base::telemetry::LastProblem;
 use base::{codec, time};
 use bytes::Bytes;
+use fleet_types::standby::Lags;
 use fleet_types::{Measurement, SAMPLE_INTERVAL, Sample};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 
 use super::link::{Desired, HostAgent};
 use crate::runtime::Runtime;
+use crate::standby::Supervisor;
 
 impl HostAgent {
     /// A sample that doesn't reach the leader is dropped, because the next one says more.
     pub(super) async fn post_samples(
         &self,
         runtime: &impl Runtime,
+        standby: &Supervisor,
         mut desired: watch::Receiver<Desired>,
     ) -> Infallible {
         let (mut of_sample, mut of_post) = (LastProblem::default(), LastProblem::default());
@@ -39,7 +42,8 @@ impl HostAgent {
                 _ => {}
             }
             let interval = taken.as_ref().map_or(SAMPLE_INTERVAL, Sample::interval);
-            match timeout(interval, self.client.post(&self.name, encode(&taken))).await {
+            let post = encode(&taken, &standby.lags());
+            match timeout(interval, self.client.post(&self.name, post)).await {
                 Ok(Ok(())) => of_post.clear(),
                 Ok(Err(why)) if of_post.is_new(&why.to_string()) => {
                     tracing::info!(%why, "cannot send the figures of use");
@@ -61,9 +65,13 @@ fn counted_instances(desired: &Desired) -> BTreeSet<String> {
         .collect()
 }
 
-/// The post for a measurement.
-fn encode(measurement: &Measurement) -> Bytes {
-    codec::to_bytes(&vec![codec::to_bytes(measurement)])
+/// The post for a measurement. The lags are a second part, which older servers ignore.
+fn encode(measurement: &Measurement, lags: &Lags) -> Bytes {
+    let mut parts = vec![codec::to_bytes(measurement)];
+    if !lags.is_empty() {
+        parts.push(serde_json::to_vec(lags).unwrap_or_default().into());
+    }
+    codec::to_bytes(&parts)
 }
 
 #[cfg(test)]
@@ -78,7 +86,15 @@ mod tests {
         let mut sample = Sample { at: 9, ..Sample::default() };
         sample.add("p", "c", ContainerUse { millicpus: 7, memory: 8, ..ContainerUse::default() });
         let part = [1, 0, 9, 0, 0, 0, 0, 1, 1, b'p', 1, 1, b'c', 7, 8, 0, 0, 0, 0, 0, 0];
-        assert_eq!(encode(&Ok(sample)), [&[1, 1, 21][..], &part].concat());
+        assert_eq!(encode(&Ok(sample), &Lags::new()), [&[1, 1, 21][..], &part].concat());
+    }
+
+    #[test]
+    fn lags_are_a_second_part() {
+        let lags = [("shop".to_owned(), fleet_types::standby::Lag::default())].into();
+        let post = encode(&Ok(Sample::default()), &lags);
+        assert_eq!(post[1], 2);
+        assert!(post.ends_with(br#"{"shop":{"behind_ms":null,"sent_bytes":0}}"#));
     }
 
     #[test]
@@ -94,7 +110,7 @@ mod tests {
             sample.add("shop", &format!("{number:0>150}"), busy.clone());
         }
         assert_eq!(sample.interval(), SAMPLE_INTERVAL * 4);
-        assert!(encode(&Ok(sample)).len() < base::limits::POST_BYTES_MAX);
+        assert!(encode(&Ok(sample), &Lags::new()).len() < base::limits::POST_BYTES_MAX);
         assert!(SAMPLE_INTERVAL * INTERVALS_MAX * 3 <= base::limits::POST_LIFETIME);
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use base::model::{Consistency, Feature, Index, Query, Unavailable};
 use base::time;
 use client::{Backend, Client, Request, Response};
+use engines::standby::Dataset;
 use fleet_types::{Assignment, Instance, Phase, Wanted};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use super::link::{Desired, Observed};
 use super::reconcile::{PAUSE_MAX, Reconciler};
 use crate::runtime::{Creation, Runtime as _};
 use crate::simulated::{Engine, Program};
+use crate::standby::{Gates, Hold};
 
 /// A store that never answers.
 struct Silent;
@@ -46,6 +48,7 @@ impl Backend for Silent {
 async fn start(engine: &Engine, name: &str) -> (String, Option<Arc<Assignment>>) {
     let template = &Program { name: name.to_owned(), ..Program::default() }.definition().template;
     let creation = Creation {
+        uses_standby: false,
         project: name,
         instance: name,
         number: 1,
@@ -93,5 +96,21 @@ async fn a_project_at_rest_is_compared_only_for_its_own_changes_and_at_intervals
     tokio::select! {
         () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
         () = Box::pin(story) => {}
+    }
+}
+
+#[test]
+fn closed_data_holds_its_users_and_a_fence_holds_the_whole_project() {
+    let dataset = Dataset { project: "a".to_owned(), id: 1 };
+    for (gate, of_user, of_other) in [
+        (None, Some(Hold::NotActive), None),
+        (Some(Ok(())), None, None),
+        (Some(Err(Hold::Closed)), Some(Hold::Closed), None),
+        (Some(Err(Hold::Fenced)), Some(Hold::Fenced), Some(Hold::Fenced)),
+    ] {
+        let mut gates = Gates::default();
+        gates.set(&dataset, gate);
+        assert_eq!((gates.hold("a", true), gates.hold("a", false)), (of_user, of_other));
+        assert_eq!(gates.hold("b", false), None);
     }
 }

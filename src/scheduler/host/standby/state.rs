@@ -1,0 +1,613 @@
+//! All that a host knows of one dataset, and what follows from that (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use engines::standby::Contents;
+use fleet_types::limits::LEASE_TTL;
+use fleet_types::standby::{
+    Contact, ConversionStep, Direction, Machine, Part, Rule, SnapshotId, Standby, StandbyReport,
+    SwitchStep,
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::contact::{Facts, Monitor};
+use super::fence::{Fence, Terms};
+use super::problems::{Problems, Seat, Source};
+use super::wire::{Goodbye, Heartbeat};
+
+/// After a restart or a planned move, the standby host has at least this time to confirm a snapshot before it is late.
+const FIRST_SNAPSHOT_MIN: Duration = Duration::from_secs(10);
+
+/// Why containers wait.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Hold {
+    /// This holds all containers of the project, and the others only those with data.
+    #[error(
+        "waits for a quorum: this host has stopped the project, because its standby host may take over"
+    )]
+    Fenced,
+    #[error("waits until this host is the active host of x-standby")]
+    NotActive,
+    #[error("waits until the data of x-standby is ready on this host")]
+    Closed,
+    #[error("waits for the data of x-standby: {0}")]
+    Failing(String),
+}
+
+/// What the record wants of this host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Active,
+    Receiver,
+    Released,
+    Unlisted,
+    /// Its data is of a later epoch than the record, so the store was restored.
+    Ahead,
+}
+
+/// What the storage keeps for the next start of the agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Note {
+    pub terms: Option<Terms>,
+    pub arm_number: u64,
+    /// Whether the agent has had no contact since its start. Otherwise a crash loop would put the fence off for ever.
+    pub has_used_grace: bool,
+    pub facts: Option<Facts>,
+}
+
+/// A snapshot, and what it is known to contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Taken {
+    pub snapshot: SnapshotId,
+    pub as_of: Instant,
+    pub as_of_ms: u64,
+    /// [`State::demand`] when it was begun.
+    pub demand: u64,
+}
+
+/// A step that ends when the standby host has the snapshot for a demand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Awaited {
+    /// The id of the conversion or of the switch.
+    pub id: u64,
+    pub demand: u64,
+}
+
+/// The state of a worker.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct State {
+    pub machine: Machine,
+    /// The last record that was read. It stays while the store is away.
+    pub record: Option<Arc<Standby>>,
+    /// Whether that was read under the present lease.
+    pub is_current: bool,
+    /// `None` until the storage has answered.
+    pub contents: Option<Contents>,
+    pub present_paths: BTreeSet<String>,
+    pub saved: Note,
+    pub problems: Problems,
+    /// The revision that is carried out.
+    pub revision: u64,
+    /// Whether enough is known for a report.
+    pub is_reportable: bool,
+    /// Whether `copied` and `was_late` have what an earlier agent has reported.
+    pub has_inherited: bool,
+
+    /// Grows before and after each `open`, so that a `close` that has overlapped with one doesn't count.
+    pub openings: u64,
+    /// `openings` at the beginning of the last `close` that has succeeded.
+    pub closed_at: u64,
+    pub is_closing: bool,
+    pub open_parts: Option<BTreeSet<Part>>,
+    pub fenced_at: Option<Instant>,
+    pub copied: Option<(u64, Result<(), String>)>,
+    pub converted: Option<Awaited>,
+    pub flush: Option<Awaited>,
+
+    pub terms: Option<Terms>,
+    pub fence: Fence,
+    /// When this agent has begun to send in this epoch, and whether the standby was late before.
+    pub active_since: Instant,
+    pub was_late: bool,
+    /// Grows when a snapshot is needed at once.
+    pub demand: u64,
+    pub taken: Option<Taken>,
+    /// The last snapshot that each receiver has confirmed, by its node id.
+    pub confirmed: BTreeMap<String, Taken>,
+    /// The snapshots that each receiver may need as a parent.
+    pub pins: BTreeMap<String, BTreeSet<SnapshotId>>,
+    pub is_leaving: bool,
+    pub goodbye: Option<Goodbye>,
+    pub has_said_goodbye: bool,
+
+    pub monitor: Option<Monitor>,
+    /// The epoch for which the storage is ready to receive.
+    pub receives_in: Option<u64>,
+}
+
+impl State {
+    pub(super) fn new(machine: Machine, now: Instant) -> Self {
+        Self {
+            machine,
+            record: None,
+            is_current: false,
+            contents: None,
+            present_paths: BTreeSet::new(),
+            saved: Note::default(),
+            problems: Problems::default(),
+            revision: 0,
+            is_reportable: false,
+            has_inherited: false,
+            openings: 0,
+            closed_at: 0,
+            is_closing: false,
+            open_parts: None,
+            fenced_at: None,
+            copied: None,
+            converted: None,
+            flush: None,
+            terms: None,
+            fence: Fence::new(now, 0),
+            active_since: now,
+            was_late: true,
+            demand: 0,
+            taken: None,
+            confirmed: BTreeMap::new(),
+            pins: BTreeMap::new(),
+            is_leaving: false,
+            goodbye: None,
+            has_said_goodbye: false,
+            monitor: None,
+            receives_in: None,
+        }
+    }
+
+    /// Goes on from what an earlier agent has left.
+    pub(super) fn resume(&mut self, contents: Contents, may_be_open: bool, started: Instant) {
+        let note: Note = serde_json::from_slice(&contents.note).unwrap_or_default();
+        let grace = match &note.terms {
+            Some(terms) if !note.has_used_grace => terms.rule.patience(),
+            _ => Duration::ZERO,
+        };
+
+        // The store may have answered before the storage.
+        let fence = Fence::new(started + grace, note.arm_number);
+        let early = std::mem::replace(&mut self.fence, fence);
+        self.fence.note_disarmed(early.number());
+        if let Some(sent) = early.renewed() {
+            self.fence.note_renewal(sent);
+        }
+
+        // A snapshot for the candidate must not displace the parent that the standby host has.
+        if let Some(standby) = note.terms.as_ref().and_then(|terms| terms.standby.as_ref()) {
+            let newest = contents.snapshots.iter().rev().take(4).copied().collect();
+            self.pins.insert(standby.id.clone(), newest);
+        }
+        self.terms.clone_from(&note.terms);
+        self.saved = note;
+        self.openings = may_be_open.into();
+        self.contents = Some(contents);
+    }
+
+    /// Draws the conclusions from a change or from the time.
+    pub(super) fn advance(&mut self, now: Instant, wall_ms: u64) {
+        if self.contents.is_none() {
+            return;
+        }
+        self.follow_record(now);
+
+        if let Some(terms) = &self.terms {
+            let as_of = self.confirmed_by(Seat::Standby).map(|taken| taken.as_of);
+            self.fence.advance(&terms.rule, as_of, now, wall_ms);
+        }
+        if self.fenced_at.is_none() && !self.is_closed() && self.is_past_deadline(now) {
+            self.fenced_at = Some(now);
+        } else if self.fenced_at.is_some() && self.is_closed() && self.has_store(now) {
+            self.fenced_at = None;
+        }
+        if self.must_close() {
+            self.open_parts = None;
+        }
+    }
+
+    fn follow_record(&mut self, now: Instant) {
+        let (Some(record), Some(role)) = (self.record.clone(), self.role()) else {
+            // Without a record, no host can take over.
+            if self.is_current {
+                self.terms = None;
+            }
+            self.monitor = None;
+            return;
+        };
+        if role == Role::Active {
+            // After a planned move, the former active host has all the data.
+            if self.monitor.is_some() {
+                self.was_late = record.standby.is_none();
+            }
+            self.set_terms(Terms::of(&record), now);
+        } else if self.is_closed() || role == Role::Ahead {
+            // Until the data is closed, a restarted agent needs the terms to fence the project.
+            self.terms = None;
+        }
+
+        if role != Role::Receiver {
+            self.monitor = None;
+            self.receives_in = None;
+        } else if self.monitor.as_ref().is_none_or(|monitor| monitor.facts.epoch != record.epoch) {
+            self.monitor = Some(Monitor::new(record.epoch, self.saved.facts.clone(), now));
+        }
+    }
+
+    fn set_terms(&mut self, new: Terms, now: Instant) {
+        let old = self.terms.take().unwrap_or_default();
+        self.fence.change_terms(&old, &new);
+        if old.epoch != new.epoch {
+            self.active_since = now;
+            self.taken = None;
+            self.confirmed.clear();
+            self.pins.clear();
+        }
+
+        let receivers = [&new.standby, &new.candidate];
+        let ids: Vec<_> = receivers.into_iter().flatten().map(|machine| &machine.id).collect();
+        self.confirmed.retain(|id, _| ids.contains(&id));
+        self.pins.retain(|id, _| ids.contains(&id));
+        self.terms = Some(new);
+    }
+
+    /// When [`Self::advance`] has to be called although nothing happens.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let terms = self.terms.as_ref()?;
+        let is_running = self.fenced_at.is_none() && !self.is_closed();
+        let stop = if is_running { self.fence.deadline(terms) } else { None };
+        stop.into_iter().chain(self.fence.disarms_at(&terms.rule)).min()
+    }
+
+    fn is_past_deadline(&self, now: Instant) -> bool {
+        let deadline = self.terms.as_ref().and_then(|terms| self.fence.deadline(terms));
+        deadline.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Whether the record is known to be true, and the fence has no objection. The standby host's ack is not enough.
+    fn has_store(&self, now: Instant) -> bool {
+        let rule = self.record.as_ref().map(|record| &record.rule);
+        let patience = rule.map_or(LEASE_TTL, Rule::patience);
+        let is_recent = self.fence.renewed().is_some_and(|sent| {
+            now < sent + patience && self.fenced_at.is_none_or(|fenced_at| sent >= fenced_at)
+        });
+        self.is_current && is_recent && !self.is_past_deadline(now)
+    }
+
+    pub(super) fn live_epoch(&self) -> Option<u64> {
+        self.contents.as_ref()?.live_epoch
+    }
+
+    pub(super) fn snapshots(&self) -> BTreeSet<SnapshotId> {
+        self.contents.as_ref().map(|contents| contents.snapshots.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn role(&self) -> Option<Role> {
+        let record = self.record.as_ref()?;
+        let machine = Some(&self.machine);
+        Some(if self.live_epoch() > Some(record.epoch) {
+            Role::Ahead
+        } else if record.active == self.machine && !record.has_ended {
+            Role::Active
+        } else if record.standby.as_ref() == machine || record.candidate.as_ref() == machine {
+            Role::Receiver
+        } else if record.released.contains(&self.machine) {
+            Role::Released
+        } else {
+            Role::Unlisted
+        })
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed_at == self.openings
+    }
+
+    pub(super) fn must_close(&self) -> bool {
+        if self.fenced_at.is_some() || self.is_closing {
+            return true;
+        }
+        let (Some(record), Some(role)) = (&self.record, self.role()) else { return false };
+        match role {
+            Role::Ahead => false,
+            Role::Active => {
+                let is_flushing = record
+                    .switch
+                    .as_ref()
+                    .is_some_and(|switch| switch.step == SwitchStep::Flushing);
+                let moves_out = record.conversion.as_ref().is_some_and(|conversion| {
+                    conversion.direction != Direction::In
+                        && conversion.step != ConversionStep::Stopping
+                });
+                is_flushing || moves_out || self.live_epoch() != Some(record.epoch)
+            }
+            Role::Receiver | Role::Released | Role::Unlisted => true,
+        }
+    }
+
+    pub(super) fn may_open(&self, now: Instant) -> bool {
+        let needs_note = self.terms.as_ref().is_some_and(Terms::needs_fence);
+        self.role() == Some(Role::Active)
+            && self.record.as_ref().is_some_and(|record| !record.parts.is_empty())
+            && !self.must_close()
+            && !self.is_leaving
+            && self.has_store(now)
+            && (!needs_note || self.saved.terms == self.terms)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| self.open_parts.as_ref() == Some(&record.parts))
+    }
+
+    /// Why containers can't start; `None` if they can.
+    pub(super) fn hold(&self) -> Option<Hold> {
+        // The assignment for a new part may come before the record that has it.
+        let conversion = self.record.as_ref().and_then(|record| record.conversion.as_ref());
+        let gets_parts = conversion.is_some_and(|conversion| {
+            conversion.direction == Direction::In && conversion.step == ConversionStep::Switching
+        });
+
+        if self.fenced_at.is_some() {
+            Some(Hold::Fenced)
+        } else if self.role() != Some(Role::Active) {
+            Some(Hold::NotActive)
+        } else if self.is_open() && self.is_current && !gets_parts && !self.is_leaving {
+            None
+        } else {
+            let mut sources = [Source::Data, Source::Note].into_iter();
+            let error = sources.find_map(|source| self.problems.text_of(source));
+            Some(error.map_or(Hold::Closed, |error| Hold::Failing(error.to_owned())))
+        }
+    }
+
+    /// What the note should have.
+    pub(super) fn note(&self) -> Note {
+        let facts = match self.role() {
+            None => self.saved.facts.clone(),
+            Some(_) => self.monitor.as_ref().map(|monitor| monitor.facts.clone()),
+        };
+        let needs_fence = self.terms.as_ref().is_some_and(Terms::needs_fence);
+        Note {
+            terms: self.terms.clone(),
+            arm_number: self.fence.number(),
+            has_used_grace: needs_fence && !self.fence.has_had_contact(),
+            facts,
+        }
+    }
+
+    /// Whether the note has to be saved. A host that has never had a role stores nothing.
+    pub(super) fn is_note_outdated(&self) -> bool {
+        let note = self.note();
+        let is_needed = note.terms.is_some() || note.facts.is_some();
+        self.contents.is_some() && is_needed && note != self.saved
+    }
+
+    pub(super) fn receiver(&self, seat: Seat) -> Option<&Machine> {
+        let terms = self.terms.as_ref()?;
+        match seat {
+            Seat::Standby => terms.standby.as_ref(),
+            Seat::Candidate => terms.candidate.as_ref(),
+        }
+    }
+
+    pub(super) fn confirmed_by(&self, seat: Seat) -> Option<Taken> {
+        self.confirmed.get(&self.receiver(seat)?.id).copied()
+    }
+
+    /// Whether there is data to take snapshots of.
+    pub(super) fn has_data(&self) -> bool {
+        let is_complete = self.record.as_ref().is_none_or(|record| !record.parts.is_empty());
+        is_complete
+            && self.terms.as_ref().is_some_and(|terms| self.live_epoch() == Some(terms.epoch))
+    }
+
+    /// The next heartbeat, without its time.
+    pub(super) fn heartbeat(&self, seat: Seat) -> Heartbeat {
+        let saved = self.saved.terms.as_ref();
+        let is_to_standby = seat == Seat::Standby
+            && saved.is_some_and(|terms| terms.standby.as_ref() == self.receiver(seat));
+        let armed = self.fence.armed().filter(|number| *number <= self.saved.arm_number);
+        Heartbeat {
+            generation: saved.map_or(0, |terms| terms.generation),
+            is_to_standby,
+            armed: if is_to_standby { armed } else { None },
+            disarmed: self.fence.number() - u64::from(self.fence.armed().is_some()),
+            at_ms: 0,
+            goodbye: self.goodbye,
+        }
+    }
+
+    /// Asks for a snapshot at once, and returns the demand that it will have.
+    pub(super) fn demand_snapshot(&mut self) -> u64 {
+        self.demand += 1;
+        self.demand
+    }
+
+    /// The standby host's snapshot, if that was begun after a demand.
+    pub(super) fn delivered(&self, demand: u64) -> Option<SnapshotId> {
+        let taken = self.confirmed_by(Seat::Standby)?;
+        (taken.demand >= demand).then_some(taken.snapshot)
+    }
+
+    /// `None` if this host has nothing to report.
+    pub(super) fn report(&self, now: Instant) -> Option<StandbyReport> {
+        let (record, contents) = (self.record.as_ref()?, self.contents.as_ref());
+        let mut report = StandbyReport {
+            id: record.id,
+            revision: self.revision,
+            live_epoch: self.live_epoch(),
+            error: self.problems.shown(now),
+            present_paths: self.present_paths.clone(),
+            old_data: contents.map(|contents| contents.old_data.clone()).unwrap_or_default(),
+            ..StandbyReport::default()
+        };
+        match self.role()? {
+            Role::Active => self.report_as_active(record, &mut report, now),
+            Role::Receiver => self.report_as_receiver(record, &mut report, now),
+            Role::Unlisted if report.old_data.is_empty() && report.live_epoch.is_none() => {
+                return None;
+            }
+            Role::Unlisted | Role::Released | Role::Ahead => {}
+        }
+        Some(report)
+    }
+
+    fn report_as_active(&self, record: &Standby, report: &mut StandbyReport, now: Instant) {
+        let late_after = record.rule.late_after();
+        report.is_open = self.is_open();
+        report.is_late = if let Some(taken) = self.confirmed_by(Seat::Standby) {
+            now >= taken.as_of + late_after
+        } else {
+            let is_overdue = now >= self.active_since + late_after.max(FIRST_SNAPSHOT_MIN);
+            record.standby.is_none() || self.was_late || is_overdue
+        };
+        report.is_candidate_recent =
+            self.confirmed_by(Seat::Candidate).is_some_and(|taken| now < taken.as_of + late_after);
+        // The reporter never lets this number fall.
+        report.disarmed = if self.fence.armed().is_some() { 0 } else { self.fence.number() };
+
+        report.copied.clone_from(&self.copied);
+        // A failover would lose all of a new part that the standby host lacks, however old its data is.
+        let converted = self.converted.filter(|awaited| {
+            let adds_parts = record.conversion.as_ref().is_some_and(|conversion| {
+                conversion.id == awaited.id && conversion.direction == Direction::In
+            });
+            !adds_parts || report.is_late || self.delivered(awaited.demand).is_some()
+        });
+        report.converted = converted.map(|awaited| awaited.id);
+        report.flushed =
+            self.flush.and_then(|flush| Some((flush.id, self.delivered(flush.demand)?)));
+    }
+
+    fn report_as_receiver(&self, record: &Standby, report: &mut StandbyReport, now: Instant) {
+        let Some(monitor) = &self.monitor else { return };
+        let newest = self.snapshots().into_iter().rfind(|snapshot| record.counts(*snapshot));
+        report.has_snapshot = newest.is_some();
+        report.generation = monitor.facts.generation;
+        report.armed = monitor.facts.armed();
+        report.contact = monitor.contact(record.rule.after(), now);
+        if report.contact != Contact::Heard {
+            report.newest = newest.map(|snapshot| (snapshot, monitor.as_of_ms(snapshot)));
+            report.heard_at_ms = monitor.heard_at_ms();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::standby::Switch;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(20);
+
+    fn machine(name: &str) -> Machine {
+        Machine { name: name.to_owned(), id: name.to_owned() }
+    }
+
+    fn record() -> Standby {
+        Standby {
+            rule: Rule { max_loss_ms: Some(30_000), ..Rule::default() },
+            epoch: 1,
+            active: machine("a"),
+            standby: Some(machine("s")),
+            parts: [Part::Volume("data".to_owned())].into(),
+            ..Standby::default()
+        }
+    }
+
+    /// An agent that starts on the active host, with open data.
+    fn restarted(has_used_grace: bool, now: Instant) -> State {
+        let note = Note { terms: Some(Terms::of(&record())), has_used_grace, ..Note::default() };
+        let note = serde_json::to_vec(&note).unwrap();
+        let mut state = State::new(machine("a"), now);
+        state.resume(Contents { live_epoch: Some(1), note, ..Contents::default() }, true, now);
+        state.advance(now, 0);
+        state
+    }
+
+    fn read(state: &mut State, record: Standby, now: Instant) {
+        state.record = Some(Arc::new(record));
+        state.is_current = true;
+        state.fence.note_renewal(now);
+        state.advance(now, 0);
+    }
+
+    #[test]
+    fn a_restarted_agent_fences_without_the_store_and_gets_its_grace_only_once() {
+        let now = base::time::now();
+        let mut state = restarted(false, now);
+        assert!(!state.must_close() && state.note().has_used_grace);
+        assert_eq!(state.next_deadline(), Some(now + PATIENCE));
+        state.advance(now + PATIENCE, 0);
+        assert_eq!((state.must_close(), state.hold()), (true, Some(Hold::Fenced)));
+        assert!(restarted(true, now).must_close());
+    }
+
+    #[test]
+    fn fenced_data_opens_with_the_store_and_not_with_the_standby_host() {
+        let start = base::time::now();
+        let mut state = restarted(false, start);
+        read(&mut state, record(), start);
+        let now = start + PATIENCE;
+        state.advance(now, 0);
+        state.closed_at = state.openings;
+
+        state.fence.note_confirmation(now);
+        state.advance(now, 0);
+        assert!(!state.may_open(now));
+
+        read(&mut state, record(), now);
+        assert!(state.may_open(now));
+    }
+
+    #[test]
+    fn the_record_says_when_the_data_closes() {
+        let flushing = Switch { step: SwitchStep::Flushing, ..Switch::default() };
+        for (record, must_close) in [
+            (record(), false),
+            (Standby { switch: Some(Switch::default()), ..record() }, false),
+            (Standby { switch: Some(flushing), ..record() }, true),
+            (Standby { epoch: 2, active: machine("s"), ..record() }, true),
+            (Standby { epoch: 3, ..record() }, true),
+            (Standby { epoch: 0, active: machine("s"), ..record() }, false),
+        ] {
+            let now = base::time::now();
+            let mut state = restarted(false, now);
+            read(&mut state, record.clone(), now);
+            assert_eq!(state.must_close(), must_close, "{record:?}");
+        }
+    }
+
+    #[test]
+    fn the_standby_is_not_late_right_after_a_planned_move() {
+        let now = base::time::now();
+        let mut state = State::new(machine("s"), now);
+        state.resume(Contents::default(), false, now);
+        read(&mut state, record(), now);
+
+        let now = now + Duration::from_hours(1);
+        let standby = Some(machine("a"));
+        read(&mut state, Standby { epoch: 2, active: machine("s"), standby, ..record() }, now);
+        assert!(!state.report(now).unwrap().is_late);
+    }
+
+    #[test]
+    fn a_restart_makes_the_standby_late_only_after_some_time() {
+        let now = base::time::now();
+        let mut state = restarted(false, now);
+        read(&mut state, record(), now);
+        assert!(state.report(now).unwrap().is_late);
+        state.was_late = false;
+        assert!(!state.report(now).unwrap().is_late);
+        assert!(state.report(now + record().rule.late_after()).unwrap().is_late);
+    }
+}
