@@ -134,11 +134,6 @@ impl Pool {
         self.0.gate_changed.notified().await;
     }
 
-    /// The folder in the pool to which a path through an open gate leads. Other paths only lose their links.
-    pub fn real_path(path: &Path) -> PathBuf {
-        path.canonicalize().unwrap_or_else(|_| path.to_owned())
-    }
-
     pub(super) fn activity(&self, dataset: &Dataset) -> Arc<Activity> {
         Arc::clone(self.0.datasets.lock().entry(dataset.clone()).or_default())
     }

@@ -29,6 +29,7 @@ mod old_data;
 mod opening;
 mod own_path;
 mod programs;
+mod restoring;
 mod room;
 mod snapshots;
 mod storage;
