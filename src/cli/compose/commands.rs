@@ -37,6 +37,7 @@ commands! {
     Events(super::events::Events);
     Exec(super::exec::Exec);
     Export(super::export::Export);
+    Failover(super::failover::Failover);
     History(super::history::History);
     Home(super::home::Home);
     Images(super::image_list::Images);
@@ -78,6 +79,7 @@ impl Command {
             | Self::Up(_) => (true, SecretUse::Needed),
             Self::Down(_) | Self::Scale(_) => (true, SecretUse::IfPossible),
             Self::Commit(_)
+            | Self::Failover(_)
             | Self::Home(_)
             | Self::Kill(_)
             | Self::Pause(_)

@@ -1,4 +1,4 @@
-//! `up --convert`: takes the data along when a volume gains or loses `x-per-copy`.
+//! `up --convert`: takes the data along when a volume gains or loses `x-per-copy`. The fleet converts for `x-standby` by itself.
 //!
 //! The order of the steps makes each interruption harmless. The services are removed first, so nothing can start on
 //! the former volumes. From then on, `up` accepts only the form that has the data.
@@ -25,7 +25,11 @@ impl Conversions {
         console: &mut Console<'_>,
     ) -> Result<Self> {
         let Change::Up(deployment) = change else { return Ok(Self::default()) };
-        if snapshot.hosts.is_confined {
+        let has_standby = deployment.standby.is_some() || snapshot.active_host.is_some();
+        if snapshot.hosts.is_confined && has_standby {
+            // The server decides whether this token may convert the standby's data.
+            return Ok(Self::default());
+        } else if snapshot.hosts.is_confined {
             bail!("--convert needs an administrator, as the commands for volumes do");
         } else if deployment.take_over.is_some() {
             bail!("A take-over keeps all volumes. Run it with the former file, and convert then");

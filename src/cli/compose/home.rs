@@ -11,12 +11,14 @@ use anyhow::{Context as _, Result, bail};
 use cli_base::columns::shown;
 use cli_base::console::{Console, DONE};
 use cli_fleet::volume::move_volumes;
-use deploy::{ChangeRequest, Fleet};
+use deploy::{ChangeRequest, Fleet, StandbyMove};
 use engines::volumes::{PathRequest, Remote};
 use fleet_types::Goal;
 use fleet_types::api::{Accepted, Change, ContainerView, ProjectView, Relocation};
+use fleet_types::standby::Standby;
 
 use super::containers::not_deployed;
+use super::failover;
 use super::home_paths::{self, PathPlan};
 use super::invocation::Invocation;
 use super::progress::carry_out;
@@ -29,7 +31,10 @@ const LINES_MAX: usize = 20;
 /// If the old home host is up, the project's volumes and writable bind mounts move from there, and their services stop
 /// meanwhile. Otherwise the command says what the new host lacks, and asks.
 ///
-/// The services with writable bind mounts stop first. Each such path is copied to the same path on the new host and
+/// With x-standby, the new host receives the data while the services run, and they stop only for the last snapshot. If the
+/// old host is down, use "compose failover".
+///
+/// Without it, the services with writable bind mounts stop first. Each such path is copied to the same path on the new host and
 /// verified, including the paths of services that aren't deployed. Read-only bind mounts are copied if the new host lacks
 /// them, and their replicas are replaced one at a time. Then the volumes move, except those that a constraint keeps in
 /// place, and the services start again. Services with one replica and published ports follow.
@@ -89,7 +94,8 @@ impl Home {
             )?;
         }
         let answer = answer?;
-        if fleet.hosts().await?.hosts.get(to).is_some_and(|host| !host.is_server) {
+        let mut hosts = fleet.hosts().await?;
+        if hosts.hosts.get(to).is_some_and(|host| !host.is_server) {
             console.print_error(format_args!(
                 "{to} is no server, so commands can't run there, and each \"up\" syncs the read-only bind mounts of its own \
                  machine. \"portolan node promote {to}\" changes that."
@@ -112,7 +118,10 @@ impl Home {
         if !plan.doubts.is_empty() && !self.yes {
             confirm(to, console)?;
         }
-        Box::pin(moving.carry_out(&plan, console)).await
+        match hosts.standbys.remove(&name).filter(|record| !record.parts.is_empty()) {
+            Some(record) => Box::pin(moving.carry_out_with_standby(record, &plan, console)).await,
+            None => Box::pin(moving.carry_out(&plan, console)).await,
+        }
     }
 
     /// A project with writable paths keeps its home host after `down`. Its mounts are unknown then, so nothing moves.
@@ -124,6 +133,13 @@ impl Home {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let view = fleet.hosts().await?;
+        if let Some(record) = view.standbys.get(name).filter(|record| !record.parts.is_empty()) {
+            let Some(to) = &self.host else {
+                return console.print(shown(&record.active.name)).map(|()| DONE);
+            };
+            return move_standby(invocation, name, record.clone(), to, console).await;
+        }
+
         let home = view.data_homes.get(name).ok_or_else(|| not_deployed(name))?;
         let (from, paths) = (&home.host, home.listed_paths());
         let Some(to) = &self.host else { return console.print(shown(from)).map(|()| DONE) };
@@ -150,6 +166,25 @@ impl Home {
         let verb = if invocation.dry_run { "would be" } else { "is" };
         console.print(format_args!("{to} {verb} the home host of {name}.")).map(|()| DONE)
     }
+}
+
+/// Has the leader move a project with a standby, and waits for that.
+async fn move_standby(
+    invocation: &Invocation,
+    name: &str,
+    before: Standby,
+    to: &str,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let fleet = invocation.fleet()?;
+    let answer = fleet.change(name, &Change::Home(to.to_owned()), invocation.manner(None)).await?;
+    answer.ok_or_else(|| not_deployed(name))?;
+    if invocation.dry_run {
+        return console.print(format_args!("{to} would be the home host.")).map(|()| DONE);
+    }
+
+    let moving = StandbyMove { project: name.to_owned(), before, to: Some(to.to_owned()) };
+    failover::follow(&moving, invocation, &fleet, console).await
 }
 
 fn confirm(to: &str, console: &mut Console<'_>) -> Result<()> {
@@ -221,6 +256,21 @@ impl Moving<'_> {
         }
         // This changes nothing more, but waits for the containers that follow the project.
         self.send(Change::Home(to.to_owned()), console).await
+    }
+
+    /// All that the services write is in the standby, so they keep running while the other paths are copied.
+    async fn carry_out_with_standby(
+        &self,
+        before: Standby,
+        plan: &PathPlan,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        self.copy_paths(plan, console).await?;
+        // The move goes on without this command, so the marks can't wait for its end.
+        for path in &plan.copies {
+            self.on(self.to).ask_path::<()>(path, PathRequest::Confirm).await?;
+        }
+        move_standby(self.invocation, &self.view.name, before, self.to, console).await
     }
 
     async fn copy_paths(&self, plan: &PathPlan, console: &mut Console<'_>) -> Result<()> {

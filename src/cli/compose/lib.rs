@@ -25,6 +25,7 @@ mod engine_calls;
 mod events;
 mod exec;
 mod export;
+mod failover;
 mod foreground;
 mod format;
 mod history;

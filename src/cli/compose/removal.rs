@@ -56,6 +56,14 @@ impl Steps<'_> {
         name: &str,
         console: &mut Console<'_>,
     ) -> Result<()> {
+        // Docker's volume only leads to the data, which would stay and come back with the next `up`.
+        if hosts.standbys.get(self.project).is_some_and(|record| record.has_volume(name)) {
+            let text = format!(
+                "the volume {name} stays, because it has a standby. \"down -v\" for the whole project deletes it"
+            );
+            return self.invocation.warn(text, console);
+        }
+
         for host in hosts_of_volume(hosts, self.project, name) {
             if !self.invocation.dry_run {
                 let engine = self.fleet.connect(host).await.map_err(engine_error)?;

@@ -12,6 +12,7 @@ use deploy::FleetSnapshot;
 use engines::Engines as _;
 use fleet_types::api::{Change, Deployment, Manner};
 use fleet_types::labels::{COMPOSE_HASH, DECLARED};
+use fleet_types::standby::{Part, Standby};
 use fleet_types::template::NamedVolume;
 
 use super::containers::engine_error;
@@ -26,6 +27,13 @@ pub(super) struct Renewal<'a> {
     pub(super) anonymous: Option<&'a [String]>,
     /// Whether `--yes` is given.
     pub(super) is_agreed: bool,
+}
+
+/// Whether a volume has a standby, or is moving in or out.
+fn is_in_standby(record: &Standby, volume: &str) -> bool {
+    let part = Part::Volume(volume.to_owned());
+    record.has_volume(volume)
+        || record.conversion.as_ref().is_some_and(|conversion| conversion.parts.contains(&part))
 }
 
 impl Renewal<'_> {
@@ -74,7 +82,12 @@ impl Renewal<'_> {
         let declared = deployment.services.values().flat_map(|service| &service.template.volumes);
         let declared: BTreeMap<_, _> = declared.filter(|(_, volume)| !volume.is_external).collect();
         let (invocation, mut agreed) = (self.steps.invocation, BTreeSet::new());
+        let standby = self.snapshot.hosts.standbys.get(self.steps.project);
         for (name, wanted) in declared {
+            // The host gives a volume of the standby its own options, which are no reason to delete it.
+            if standby.is_some_and(|record| is_in_standby(record, name)) {
+                continue;
+            }
             let Some(volume) = self.find_differing(name, wanted).await else { continue };
             let fact = format!(
                 "the volume {name} exists with another driver or other options than the files give it"

@@ -54,7 +54,7 @@ pub(super) struct Up {
     /// Replace the containers of the named services, and give them new anonymous volumes.
     #[arg(short = 'V', long, conflicts_with = "no_recreate")]
     renew_anon_volumes: bool,
-    /// Take the data along where a volume gains or loses x-per-replica. Its services stop for that.
+    /// Take the data along where the project gains or loses x-standby, or a volume x-per-replica. Its services stop for that.
     #[arg(long, conflicts_with = "no_recreate")]
     convert: bool,
     /// Create the containers, but don't start them.
@@ -72,6 +72,9 @@ pub(super) struct Up {
     /// Ask nothing: take the project over from Docker Compose, and delete a volume whose options have changed.
     #[arg(short, long, alias = "y")]
     yes: bool,
+    /// Whether the command is `scale`, which neither begins nor ends a standby.
+    #[arg(skip)]
+    keeps_standby: bool,
     #[command(flatten)]
     images: ImageFlags,
     #[command(flatten)]
@@ -136,6 +139,7 @@ impl Up {
         let services = scale.iter().map(|(name, _)| name.clone()).collect();
         Self {
             detach: true,
+            keeps_standby: true,
             no_recreate: true,
             remove_orphans: Some(false),
             no_deps,
@@ -194,6 +198,8 @@ impl Up {
             no_start: self.no_start,
             remove_orphans: self.remove_orphans == Some(true),
             scale: self.scale.clone(),
+            converts: self.convert,
+            keeps_standby: self.keeps_standby,
             build: images.build,
             pull: images.pull,
             needs_health: self.wait,

@@ -23,6 +23,8 @@ pub enum DeployError {
     NoHost,
     #[error("x-backup needs a later release on all servers; finish the upgrade first")]
     BackupsUnknown,
+    #[error("x-standby needs a later release on all servers; finish the upgrade first")]
+    StandbyUnknown,
     #[error("Secrets need a later release on all servers; finish the upgrade first")]
     SecretsUnknown,
     #[error(

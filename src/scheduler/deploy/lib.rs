@@ -38,6 +38,7 @@ mod logs;
 mod pending;
 mod proxies;
 mod snapshot;
+mod standby_move;
 #[cfg(test)]
 mod team_tests;
 mod translate;
@@ -51,6 +52,7 @@ pub use fleet::Fleet;
 pub use logs::FailureLogs;
 pub use pending::{Aftermath, ChangeReport, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, TakeOver};
+pub use standby_move::{MoveError, StandbyMove};
 pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, own_volumes, translate};
 pub use transport::{AdminSocket, Reply, Request, Transport};
 pub use up::{Up, UpOptions, select};

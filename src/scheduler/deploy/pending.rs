@@ -16,7 +16,7 @@ use crate::logs::FailureLogs;
 use crate::waiter::{Decider, Step, Waiter};
 
 /// How long the server may be away, as for an election, and how long no leader may plan.
-const OUTAGE_MAX: Duration = Duration::from_secs(45);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(45);
 /// The pause after a read has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 

@@ -34,6 +34,8 @@ pub struct FleetSnapshot {
     pub former_host: Option<String>,
     /// Where the project has writable paths, also after `down`.
     pub data_home: Option<DataHome>,
+    /// The host with the data of the project's standby, also after `down`.
+    pub active_host: Option<String>,
     /// What the cluster remembers of its images; `None` if a server is too old for that.
     pub images: Option<ImageMemory>,
 }
@@ -85,7 +87,10 @@ impl FleetSnapshot {
         let (stored, hosts) = (fleet.project(name).await?, fleet.hosts().await?);
         let data_home = hosts.data_homes.get(name).cloned();
         let images = fleet.image_memory(name).await?;
-        Ok(Self { fleet: fleet.clone(), hosts, stored, former_host: None, data_home, images })
+        let standby = hosts.standbys.get(name).filter(|record| !record.parts.is_empty());
+        let active_host = standby.map(|record| record.active.name.clone());
+        let fleet = fleet.clone();
+        Ok(Self { fleet, hosts, stored, former_host: None, data_home, active_host, images })
     }
 
     /// The same for a deployment. This also looks for the project among those of Docker Compose.
@@ -338,7 +343,8 @@ impl FleetSnapshot {
     /// others with the same tags.
     fn home(&self) -> &str {
         let stored = self.stored.as_ref().map(|view| &view.project.home);
-        let with_data = self.data_home.as_ref().map(|home| &home.host);
+        let with_data =
+            self.active_host.as_ref().or(self.data_home.as_ref().map(|home| &home.host));
         stored.or(self.former_host.as_ref()).or(with_data).unwrap_or(&self.hosts.server)
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use compose::Project;
 use fleet_types::api::{Change, Deployment, FleetView, Manner};
+use fleet_types::standby::Rule;
 
 use crate::error::DeployError;
 use crate::files::renew_mounts;
@@ -12,7 +13,7 @@ use crate::fleet::Fleet;
 use crate::images::{self, Notice, PullPolicy, Rebuild};
 use crate::pending::{ChangeRequest, Sent};
 use crate::snapshot::{FleetSnapshot, Notify};
-use crate::translate::Context;
+use crate::translate::{Context, standby_rule};
 
 /// What the flags of `up` ask for. The default deploys all services, and waits until they have started.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,10 @@ pub struct UpOptions {
     pub remove_orphans: bool,
     /// The numbers of copies that take the place of those in the files.
     pub scale: Vec<(String, u32)>,
+    /// Whether existing data may move into a standby or out of it.
+    pub converts: bool,
+    /// Whether the standby stays as it is, whatever the files say.
+    pub keeps_standby: bool,
     /// When images are built.
     pub build: Rebuild,
     /// What takes the place of each service's `pull_policy`.
@@ -53,6 +58,7 @@ pub struct Up<'a> {
     files: &'a Project,
     selected: Project,
     options: UpOptions,
+    standby: Option<Rule>,
 }
 
 impl<'a> Up<'a> {
@@ -60,13 +66,14 @@ impl<'a> Up<'a> {
     ///
     /// # Errors
     ///
-    /// If an option names a service that the files don't have, or that can't be scaled.
+    /// If an option names a service that the files don't have, or that can't be scaled, and if `x-standby` is invalid.
     pub fn new(files: &'a Project, options: UpOptions) -> Result<Self> {
         let mut selected = select(files, &options.services, options.no_deps)?;
         for (name, count) in &options.scale {
             scale(&mut selected, name, *count)?;
         }
-        Ok(Self { files, selected, options })
+        let standby = if options.keeps_standby { None } else { standby_rule(files)? };
+        Ok(Self { files, selected, options, standby })
     }
 
     /// The project with only the services that are deployed.
@@ -116,6 +123,11 @@ impl<'a> Up<'a> {
         snapshot: &FleetSnapshot,
         notify: Notify<'_>,
     ) -> Result<ChangeRequest> {
+        // A server of an earlier release would drop the key.
+        if self.standby.is_some() && !snapshot.hosts.knows_standby {
+            return Err(DeployError::StandbyUnknown.into());
+        }
+
         let UpOptions { build, pull, manner, remove_orphans, .. } = self.options;
         let images = images::Options { build, pull, is_dry_run: manner.is_dry_run };
         let context = Context { may_replace: !self.options.no_recreate, ..Context::default() };
@@ -167,6 +179,10 @@ impl<'a> Up<'a> {
         deployment.create_only = all_if(options.no_start);
         deployment.needs_health = options.needs_health && !options.no_start;
         deployment.wait_seconds = options.wait_seconds;
+
+        deployment.standby.clone_from(&self.standby);
+        deployment.knows_standby = !options.keeps_standby;
+        deployment.converts_standby = options.converts;
     }
 }
 
@@ -314,4 +330,26 @@ fn scale(project: &mut Project, name: &str, count: u32) -> Result<(), DeployErro
         deploy.replicas = service.scale;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_up_itself_speaks_of_the_standby() {
+        let extensions = [("x-standby".to_owned(), true.into())].into();
+        let files = Project { extensions, ..Project::default() };
+        for (converts, keeps_standby, expected) in [
+            (false, false, [true, true, false]),
+            (true, false, [true, true, true]),
+            (false, true, [false, false, false]),
+        ] {
+            let options = UpOptions { converts, keeps_standby, ..UpOptions::default() };
+            let mut sent = Deployment::default();
+            Up::new(&files, options).unwrap().apply_options(&mut sent);
+            let found = [sent.standby.is_some(), sent.knows_standby, sent.converts_standby];
+            assert_eq!(found, expected);
+        }
+    }
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::list::{Host, Hosts};
 use super::remove::Rm;
 use super::settings::{Capacity, Drain, Label, Rebalance, activate};
+use super::standbys::duties;
 use crate::dns_advice::EntryHosts;
 use crate::setup::Add;
 
@@ -212,14 +213,18 @@ async fn inspect(api: &Api, name: &str, console: &mut Console<'_>) -> Result<u8>
             .fail(format_args!("There is no host {name}; \"portolan node ls\" lists them"));
     }
     // A cluster that is not secure has no scheduler.
-    let scheduled = Fleet::new(api.clone(), false).hosts().await.unwrap_or_default().hosts;
+    let scheduled = Fleet::new(api.clone(), false).hosts().await.unwrap_or_default();
     for host in hosts {
         let mut shown = serde_json::to_value(&host)?;
-        if let Some(view) = scheduled.get(&host.name) {
+        if let Some(view) = scheduled.hosts.get(&host.name) {
             shown["Labels"] = json!(view.settings.labels);
             shown["Drained"] = json!(view.settings.is_drained);
             shown["Containers"] = json!(view.containers);
             shown["Volumes"] = view.host.volumes.keys().map(String::as_str).collect();
+            let duties = duties(&scheduled, &view.host.id);
+            if !duties.is_empty() {
+                shown["Standbys"] = json!(duties);
+            }
         }
         console.print(serde_json::to_string_pretty(&shown)?)?;
     }

@@ -16,10 +16,12 @@ use cli_base::target::Servers;
 use deploy::Fleet;
 use engines::volumes::Remote;
 use fleet_types::api::ProjectView;
+use fleet_types::standby::Standby;
 use fleet_types::{OwnData, Placement};
 use tokio::time::timeout;
 
 use super::list::{Host, Hosts};
+use super::standbys::{check_failed_over, vacate};
 use crate::backup::{agree_to_removal, hand_over, recover};
 use crate::dns_advice::EntryHosts;
 use crate::volume::{confirm, last_volumes};
@@ -29,7 +31,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Removes a host from the cluster.
 ///
-/// This also works for a host that is still running.
+/// This also works for a host that is still running. If it is the active host of a project with x-standby, the command drains
+/// it, and waits until the project has moved. If such a host is down, run "compose failover" first.
 ///
 /// The backups that it keeps are first copied to another host. This replaces the gossip key and the join line. Hosts that wait for approval have to join again.
 ///
@@ -77,25 +80,29 @@ impl Rm {
         let last_volumes = self.agree_to_data(api, name, console).await?;
         if !self.restore {
             self.warn_of_visitors(api, name, entry_hosts, console).await?;
+            move_standbys(api, name, console).await?;
             hand_over(api, name, self.yes, console).await?;
             return remove(api, name, self, &last_volumes, console).await;
         }
         let fleet = Fleet::new(api.clone(), false);
-        let mut hosts = fleet.hosts().await?.hosts.into_iter();
-        let Some((host, _)) =
-            hosts.find(|(own, view)| own.eq_ignore_ascii_case(name) || view.host.id == *name)
+        let hosts = fleet.hosts().await?;
+        let Some((host, _)) = hosts
+            .hosts
+            .iter()
+            .find(|(own, view)| own.eq_ignore_ascii_case(name) || view.host.id == *name)
         else {
             return console.fail(format_args!("No host {name} runs containers. If it is removed already, run \"portolan backup restore --lost\""));
         };
         // Its lease would outlast a power cut by some seconds, so the host itself is asked.
-        let disk = Remote::new(Arc::new(fleet), &host);
+        let disk = Remote::new(Arc::new(fleet), host);
         if timeout(ANSWER_MAX, disk.free_bytes()).await.is_ok_and(|answer| answer.is_ok()) {
             return console.fail(format_args!(
                 "{name} is up, and has newer data than its backups. Move that with \"compose home\" or \"volume move\", or run \
                  \"node rm\" and then \"backup restore --lost\""
             ));
         }
-        agree_to_removal(api, &host, self.yes, console).await?;
+        check_failed_over(&hosts, host)?;
+        agree_to_removal(api, host, self.yes, console).await?;
         remove(api, name, self, &last_volumes, console).await
     }
 
@@ -154,6 +161,16 @@ impl Rm {
     }
 }
 
+async fn move_standbys(api: &Api, name: &str, console: &mut Console<'_>) -> Result<()> {
+    let fleet = Fleet::new(api.clone(), false);
+    let hosts = empty_without_projects(fleet.hosts().await)?;
+    let mut all = hosts.hosts.iter();
+    match all.find(|(own, view)| own.eq_ignore_ascii_case(name) || view.host.id == name) {
+        Some((host, _)) => vacate(&fleet, &hosts, host, console).await,
+        None => Ok(()),
+    }
+}
+
 /// A cluster that can't have projects refuses questions about them, and the removal has its own advice for that.
 /// Any other failure ends the command, because the host may have data.
 fn empty_without_projects<T: Default>(answer: Result<T>) -> Result<T> {
@@ -192,7 +209,9 @@ async fn remove(
     console: &mut Console<'_>,
 ) -> Result<u8> {
     let restores = flags.restore;
-    let projects = empty_without_projects(Fleet::new(api.clone(), false).projects().await)?;
+    let fleet = Fleet::new(api.clone(), false);
+    let projects = empty_without_projects(fleet.projects().await)?;
+    let standbys = empty_without_projects(fleet.hosts().await)?.standbys;
     let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
     let host: Host = answer.context("Error removing the host")?.json()?;
     console.print(format_args!(
@@ -206,7 +225,7 @@ async fn remove(
         console.print(format_args!("The newest data may be only in {names}. Keep that disk."))?;
     }
     for view in &projects {
-        has_data |= explain_project(view, &host.name, restores, console)?;
+        has_data |= explain_project(view, standbys.get(&view.name), &host.name, restores, console)?;
     }
     if host.runs_server || host.raft.is_some() {
         let advice = if has_data {
@@ -239,14 +258,20 @@ async fn remove(
 /// Says what a project has had on a removed host. Returns whether it still needs data from there.
 fn explain_project(
     view: &ProjectView,
+    standby: Option<&Standby>,
     host: &str,
     restores: bool,
     console: &mut Console<'_>,
 ) -> Result<bool> {
     let mut services = BTreeSet::new();
     let mut has_data = false;
+    let moved = standby.filter(|record| !record.parts.is_empty() && record.active.name != host);
     for container in view.containers.iter().filter(|container| container.host == host) {
         services.insert(container.instance.service.as_str());
+        if moved.is_some_and(|record| record.is_user(&container.instance.service)) {
+            continue;
+        }
+
         let service = view.project.services.get(&container.instance.service);
         let waits = service.is_some_and(|service| {
             let Placement { home, volumes, stays_for, .. } = &service.placement;
@@ -268,6 +293,13 @@ fn explain_project(
         }
     }
 
+    if moved.and_then(|record| record.failover.as_ref()).is_some_and(|last| last.from == host) {
+        has_data = true;
+        console.print(format_args!(
+            "The writes that the failover of {} has lost may be on its disk.",
+            view.name
+        ))?;
+    }
     if view.project.home == host && !restores {
         console.print(format_args!(
             "It was the home host of {0}. \"portolan compose -p {0} home HOST\" names another one.",

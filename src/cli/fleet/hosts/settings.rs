@@ -8,12 +8,13 @@ use cli_base::columns::printable;
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::listing::{Listing, print_json};
 use cli_base::target::Servers;
-use deploy::Fleet;
+use deploy::{Fleet, StandbyMove};
 use fleet_types::api::{ContainerView, HostChange, HostView, ProjectView};
 use fleet_types::labels::{HOST_INGRESS, HOST_REBOOT};
 use fleet_types::{Health, Options, OwnData, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
 
+use super::standbys::await_moves;
 use crate::dns_advice::EntryHosts;
 
 /// How long a drain may go on without any change, before the command stops waiting.
@@ -59,7 +60,7 @@ pub(crate) struct Capacity {
 ///
 /// The host gets no new containers of Compose projects until "node activate".
 ///
-/// Containers whose data is on the host stay. The command names them, and then ends with 1.
+/// A project with x-standby moves to its standby host. Other containers whose data is on the host stay. The command names them, and then ends with 1.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Drain {
     #[command(flatten)]
@@ -94,6 +95,9 @@ impl Drain {
         let change =
             HostChange { is_drained: Some(true), discards_anonymous, ..HostChange::default() };
         let before = fleet.projects().await?;
+        let hosts = fleet.hosts().await?;
+        let host = hosts.hosts.keys().find(|own| own.eq_ignore_ascii_case(name)).unwrap_or(name);
+        let moves = StandbyMove::all_from(host, &hosts);
         if fleet.change_host(name, &change).await?.settings.discards_anonymous != discards_anonymous
         {
             bail!("{name} is drained, but this server is too old for --discard-anonymous");
@@ -101,7 +105,17 @@ impl Drain {
         if discards_anonymous {
             await_discards(&fleet, name, &before).await?;
         }
-        follow_drain(&fleet, name, console).await
+
+        // The other containers leave during these moves, and are reported after them.
+        let mut here = BTreeSet::new();
+        if !moves.is_empty() {
+            let all = before.iter().flat_map(|view| &view.containers);
+            let running = all.filter(|own| own.host == *host && own.instance.wanted == Wanted::Run);
+            here.extend(running.map(|container| container.name.clone()));
+        }
+        let failures = await_moves(&fleet, &moves, console).await?;
+        let failures = failures.iter().map(|failure| format!("{failure}.")).collect();
+        follow_drain(&fleet, name, here, failures, console).await
     }
 }
 
@@ -224,9 +238,15 @@ pub(super) async fn activate(fleet: &Fleet, name: &str, console: &mut Console<'_
 }
 
 /// Waits for the containers of a drained host, and names those that can't move. The exit code is 0 if none is left.
-async fn follow_drain(fleet: &Fleet, name: &str, console: &mut Console<'_>) -> Result<u8> {
-    let (mut here, mut changed_at) = (BTreeSet::new(), Instant::now());
-    let mut failures = Vec::new();
+/// `here` and `failures` have what the command has seen so far.
+async fn follow_drain(
+    fleet: &Fleet,
+    name: &str,
+    mut here: BTreeSet<String>,
+    mut failures: Vec<String>,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let mut changed_at = Instant::now();
     let mut say = |line: &str| console.print(printable(line).collect::<String>());
     loop {
         let (projects, mut stuck, mut is_moving) = (fleet.projects().await?, Vec::new(), false);

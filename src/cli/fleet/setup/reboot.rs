@@ -27,6 +27,7 @@ use super::plan::Plan;
 use super::readiness::Expectation;
 use super::rolling::{Waiter, turn};
 use super::shell::{Shell, public_lines};
+use crate::hosts::{Duty, Role};
 
 /// The pause between two logins at a host that reboots, and how long one may take.
 const LOGIN_PAUSE: Duration = Duration::from_secs(2);
@@ -40,6 +41,8 @@ const SPREAD_TIME: Duration = Duration::from_secs(5);
 ///
 /// It says which services will pause, and asks. Then it drains a host, which hands its primaries over and takes it out of
 /// the zones of "ingress dns". It reboots the host, and waits until all works again. It stops at the first problem.
+///
+/// A project with x-standby moves to its standby host first, and the next host waits until that project has a recent standby.
 #[derive(Debug, clap::Args)]
 pub struct Reboot {
     /// Reboot without a question.
@@ -59,12 +62,34 @@ pub struct Reboot {
     args: Vec<String>,
 }
 
-/// A part of what `node inspect` prints. A host without Docker has neither field.
+/// A part of what `node inspect` prints. A host without Docker has none of the fields.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Settings {
     drained: Option<bool>,
     labels: BTreeMap<String, String>,
+    standbys: BTreeMap<String, Duty>,
+}
+
+impl Settings {
+    /// A project whose standby is behind, and can catch up.
+    fn late_standby(&self) -> Option<&String> {
+        self.find_project(|duty| duty.has_receiver && !duty.is_recent)
+    }
+
+    /// A project that has yet to move to its standby host.
+    fn unmoved_project(&self) -> Option<&String> {
+        self.find_project(|duty| duty.role == Role::Active && duty.has_receiver)
+    }
+
+    /// A project that stops if this host and the quorum are away together. After a drain, an active host is a standby host.
+    fn fenced_project(&self) -> Option<&String> {
+        self.find_project(|duty| duty.has_max_loss && duty.has_receiver)
+    }
+
+    fn find_project(&self, holds: fn(&Duty) -> bool) -> Option<&String> {
+        self.standbys.iter().find(|(_, duty)| holds(duty)).map(|(project, _)| project)
+    }
 }
 
 /// What the turns of all hosts share.
@@ -101,7 +126,7 @@ impl Reboot {
         let mut turns = Turns { logins, waiter, expected, unready: BTreeSet::new() };
         let mut plans = Vec::new();
         for member in &chosen {
-            plans.push(turns.plan(member).await?);
+            plans.push(turns.plan(member, before.members.len()).await?);
         }
         let flags = Provisioning { yes: self.yes, dry_run: self.dry_run, packages: None };
         if let Some(code) = dialog.propose(&plans, &flags)? {
@@ -132,7 +157,7 @@ impl Reboot {
 }
 
 impl Turns<'_, '_, '_> {
-    async fn plan(&mut self, member: &Member) -> Result<Plan> {
+    async fn plan(&mut self, member: &Member, host_count: usize) -> Result<Plan> {
         let name = &member.name;
         let reached = self.logins.reach(member, self.waiter.dialog).await;
         reached.with_context(|| format!("Name the login of {name} with --login USER@HOST"))?;
@@ -149,8 +174,19 @@ impl Turns<'_, '_, '_> {
         }
         plan.actions.push("drain it, reboot it, and wait for it".to_owned());
 
-        if member.is_server() || self.settings(name).await?.drained.is_some() {
+        let settings = self.settings(name).await?;
+        if member.is_server() || settings.drained.is_some() {
             let forecast = forecast(self.logins.server(), name).await?;
+            // With a third host, the drain gives the project another standby host.
+            if let Some(project) = settings.fenced_project()
+                && host_count <= 2
+                && loses_quorum(&forecast)
+            {
+                plan.refuse(shown(&format!(
+                    "{project} has max_loss, and would stop while it reaches neither a quorum nor its standby host. \
+                     Add a third host, or deploy it without max_loss for the reboot"
+                )));
+            }
             plan.warnings.extend(forecast.hosts.values().flatten().filter_map(pause));
             self.unready = forecast.unready;
         }
@@ -165,6 +201,8 @@ impl Turns<'_, '_, '_> {
         let (name, dialog) = (&member.name, self.waiter.dialog);
         self.logins.of(member)?.reconnect(dialog).await?;
         self.waiter.until_ready(self.logins.server(), &self.expected).await?;
+
+        self.await_recent_standbys(name).await?;
 
         // A host that an administrator has drained stays so.
         let settings = self.settings(name).await?;
@@ -198,6 +236,7 @@ impl Turns<'_, '_, '_> {
         if settings.drained.is_some() {
             self.await_containers(name).await?;
         }
+        self.await_recent_standbys(name).await?;
         self.waiter.until_ready(self.logins.server(), &self.expected).await?;
         dialog.print(format_args!("{name}: is back"))
     }
@@ -219,7 +258,14 @@ impl Turns<'_, '_, '_> {
             }
         };
         self.waiter.until(self.logins.server(), has_handed_over).await?;
+        self.waiter
+            .until(self.logins.server(), async |server| is_spared(server, name).await)
+            .await?;
         self.await_containers(name).await
+    }
+
+    async fn await_recent_standbys(&mut self, name: &str) -> Result<()> {
+        self.waiter.until(self.logins.server(), async |server| are_recent(server, name).await).await
     }
 
     async fn leave_dns(&mut self, name: &str) -> Result<()> {
@@ -261,6 +307,35 @@ impl Turns<'_, '_, '_> {
         };
         self.waiter.until(self.logins.server(), all_work).await
     }
+}
+
+async fn are_recent(server: &mut Host, name: &str) -> Result<()> {
+    let settings: Settings = ask(server, &["node", "inspect", name]).await?;
+    match settings.late_standby() {
+        Some(project) => bail!("the standby of {} has not caught up", shown(project)),
+        None => Ok(()),
+    }
+}
+
+/// Fails while a project with a standby still needs a drained host.
+async fn is_spared(server: &mut Host, name: &str) -> Result<()> {
+    let settings: Settings = ask(server, &["node", "inspect", name]).await?;
+    if let Some(project) = settings.unmoved_project() {
+        bail!("{name} is still the active host of {}", shown(project));
+    }
+    if let Some(project) = settings.fenced_project()
+        && loses_quorum(&forecast(server, name).await?)
+    {
+        bail!(
+            "{} needs another standby host, because {name} takes the quorum along",
+            shown(project)
+        );
+    }
+    Ok(())
+}
+
+fn loses_quorum(forecast: &Forecast) -> bool {
+    forecast.hosts.values().flatten().any(|effect| effect.target == Target::Quorum)
 }
 
 async fn forecast(server: &mut Host, name: &str) -> Result<Forecast> {
@@ -351,6 +426,24 @@ async fn is_back(server: &mut Host, member: &Member) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_standby_holds_a_reboot_up_only_while_another_host_can_have_it() {
+        // The results say whether the project is late, unmoved, and fenced.
+        for (role, has_max_loss, has_receiver, is_recent, expected) in [
+            (Role::Active, false, true, true, [false, true, false]),
+            (Role::Active, true, true, false, [true, true, true]),
+            (Role::Active, true, false, false, [false, false, false]),
+            (Role::Standby, true, true, true, [false, false, true]),
+            (Role::Candidate, false, true, false, [true, false, false]),
+        ] {
+            let duty = Duty { role, has_max_loss, has_receiver, is_recent };
+            let printed = serde_json::json!({ "Standbys": { "p": duty } });
+            let own: Settings = serde_json::from_value(printed).unwrap();
+            let found = [own.late_standby(), own.unmoved_project(), own.fenced_project()];
+            assert_eq!(found.map(|project| project.is_some()), expected, "{duty:?}");
+        }
+    }
 
     #[test]
     fn only_what_a_drain_cannot_prevent_is_announced() {

@@ -66,8 +66,20 @@ fn load(entry: &Node, outer: &Scope<'_>, context: &mut Context<'_>) -> Result<No
     let scope = Scope { folder: &folder, variables: &variables, including: outer.including };
     let mut root = assemble(files, &scope, context)?;
     check_top_level(&root)?;
+    check_standby(&root)?;
     pass_variables(&mut root, &variables, context)?;
     Ok(root)
+}
+
+/// The top-level extensions of an included file are dropped. With this one, its user would rely on a standby that doesn't exist.
+fn check_standby(root: &Node) -> Result<(), Error> {
+    let mut entries = root.entries().into_iter().flatten();
+    match entries.find(|(key, _)| key.to_lowercase().replace(['-', '_'], "") == "xstandby") {
+        Some((_, node)) => Err(node.error(
+            "x-standby has no effect in an included file; move it to the file that has `include`",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Returns the outer variables, and below them those of the included project's env files.

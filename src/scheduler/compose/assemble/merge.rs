@@ -18,6 +18,8 @@ enum Rule {
     Logging,
     /// A single number replaces a pair.
     Ulimit,
+    /// A flag and a mapping replace each other.
+    FlagOrMapping,
     /// The later list wins, and each of its subnets keeps the keys of an equal earlier one.
     Subnets,
 }
@@ -42,6 +44,7 @@ fn rule(path: &[&str]) -> Rule {
         ["services", _, "ulimits", _] => Rule::Ulimit,
         ["services", _, "logging"] => Rule::Logging,
         ["networks", _, "ipam", "config"] => Rule::Subnets,
+        ["x-standby"] => Rule::FlagOrMapping,
         _ => Rule::Usual,
     }
 }
@@ -59,6 +62,9 @@ pub(super) fn merge(
             earlier.get("driver").zip(later.get("driver")).is_some_and(|(old, new)| old != new)
         }
         Rule::Ulimit => later.scalar().is_some(),
+        Rule::FlagOrMapping => {
+            !later.is_null() && (earlier.entries().is_none() || later.entries().is_none())
+        }
         Rule::Subnets => return merge_subnets(earlier, later, context),
         Rule::Usual => false,
     };

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::work::Files;
 use crate::error::DeployError;
 use crate::images::Notice;
-use crate::translate::DataPath;
+use crate::translate::{DataPath, is_kept};
 
 impl Files<'_> {
     /// Whether the home host can be asked for the place of data.
@@ -96,9 +96,12 @@ impl Files<'_> {
             return Ok(());
         }
         let home = self.home;
+        let kept = self.standby_paths();
         for (name, DataPath { source, .. }) in paths {
             let path = place.path(name).display().to_string();
-            let is_empty: bool = self.on(home).ask(Request::IsEmpty(path.clone())).await?;
+            // A path of the standby looks empty while it is not mounted, and this machine may have a placeholder or old data.
+            let is_empty = !is_kept(&kept, Path::new(&path))
+                && self.on(home).ask::<bool>(Request::IsEmpty(path.clone())).await?;
             let is_here = Path::new(source).try_exists()?;
             if is_here && is_empty {
                 self.send((source, name), home, Destination::Empty(path.clone())).await?.map_err(

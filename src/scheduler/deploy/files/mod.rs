@@ -8,6 +8,7 @@
 mod changed;
 mod data;
 mod replaced;
+mod standby;
 mod trees;
 mod work;
 

@@ -28,7 +28,9 @@ impl Files<'_> {
         let has_trees = hosts.contains_key(self.receiver())
             && hosts.values().all(|view| view.host.files.is_some());
         context.trees = has_trees.then(BTreeMap::new);
-        context.place = (self.is_on_home || self.can_locate()).then(|| self.own_place());
+        let own = (self.is_on_home || self.can_locate()).then(|| self.own_place());
+        context.place = self.standby_place().or(own);
+        context.standby_paths = self.standby_paths();
         let stored = self.snapshot.stored.iter().flat_map(|view| &view.project.services);
         let at_home = stored.filter(|(_, service)| service.placement.home.is_some());
         context.kept_home = at_home.map(|(name, _)| name.clone()).collect();
@@ -47,7 +49,7 @@ impl Files<'_> {
         if context.trees.is_some() {
             self.send_trees(&first.large, &mut context).await?;
         }
-        if !first.data.is_empty() && self.can_locate() {
+        if !first.data.is_empty() && self.can_locate() && self.standby_place().is_none() {
             context.place = Some(self.locate(&first.data, context.one_off.is_some()).await?);
         }
         let mut translated = translate(self.project, &context)?;

@@ -10,6 +10,7 @@
 //! A large path never passes through the servers' Raft log. The home host and two other servers keep it in their data directories, so
 //! that the service can still start when the home host is lost. `up` says why a path can't be synced.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use compose::{Mount, MountType};
@@ -34,6 +35,21 @@ fn has_content(path: &str) -> bool {
 
 pub(super) fn is_engine_socket(mount: &Mount) -> bool {
     mount.r#type == MountType::Bind && mount.source.ends_with("/docker.sock")
+}
+
+/// Whether a path is one of those that a standby keeps, or is inside one.
+pub(crate) fn is_kept(kept: &BTreeSet<String>, path: &Path) -> bool {
+    kept.iter().any(|outer| path.starts_with(outer))
+}
+
+/// The name of a path as seen from a folder, such as `./data` or `../shared`.
+pub(crate) fn relative_name(folder: &Path, path: &str) -> String {
+    let mut folders = folder.ancestors().enumerate();
+    match folders.find_map(|(up, folder)| Some((up, Path::new(path).strip_prefix(folder).ok()?))) {
+        Some((0, rest)) => format!("./{}", rest.display()),
+        Some((up, rest)) => format!("{}{}", "../".repeat(up), rest.display()),
+        None => path.to_owned(),
+    }
 }
 
 /// Why a path of the project doesn't travel.
@@ -113,11 +129,13 @@ impl Draft<'_> {
         // the data of another machine.
         let is_for_each_host = Path::new(source).is_file()
             && (is_global(self.service) || !context.is_folder_on_home && context.place.is_none());
+        let path_on_home = context.place.as_ref().map(|place| place.path(name));
+        let has_standby = path_on_home.is_some_and(|path| is_kept(&context.standby_paths, &path));
         if let Some(other) = self.sharer(mount) {
             return Err(Stays::Written(format!("it is shared with {other}, and written to")));
         } else if !mount.read_only && (!is_for_each_host || has_host_options) {
             return Err(Stays::Written(format!("it is writable ({READ_ONLY_HINT})")));
-        } else if mount.read_only && context.written.contains(name) {
+        } else if mount.read_only && (context.written.contains(name) || has_standby) {
             return Err(Stays::Written("containers have written it".to_owned()));
         } else if matches!(Path::new(source).try_exists(), Ok(false)) {
             return Err(Stays::Empty("it doesn't exist, so it is a place for data"));
@@ -208,14 +226,7 @@ impl Draft<'_> {
 
     /// A path as the file has it, which is the same wherever the project's folder is.
     pub(super) fn shown(&self, path: &str) -> String {
-        let mut folders = self.project.working_dir.ancestors().enumerate();
-        match folders
-            .find_map(|(up, folder)| Some((up, Path::new(path).strip_prefix(folder).ok()?)))
-        {
-            Some((0, rest)) => format!("./{}", rest.display()),
-            Some((up, rest)) => format!("{}{}", "../".repeat(up), rest.display()),
-            None => path.to_owned(),
-        }
+        relative_name(&self.project.working_dir, path)
     }
 
     pub(super) fn needs_folder(&self, name: &str, why: &str) -> String {

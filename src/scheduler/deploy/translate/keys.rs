@@ -151,7 +151,12 @@ pub const KEYS: &[(&str, &str)] = &[
     ),
     ("x-publish", "`all` publishes fixed host ports on every host; `home` is the default"),
     ("x-rebalance", "`false` excludes the service from [rebalancing](autoscaling.md#rebalancing)"),
-    ("x-singleton", "`true` guarantees that two replicas never run at once"),
+    ("x-shared", "belongs on a volume: [all hosts reach its storage](volumes.md#volume-plugins)"),
+    (
+        "x-singleton",
+        "`true` guarantees that two replicas never run at once; `false` allows [several writers](volumes.md#nfs)",
+    ),
+    ("x-standby", "rejected here; at the top level, it keeps the project's data on a second host"),
     (
         "x-store",
         "`true` gives access to [the project's key-value store](databases.md#a-key-value-store-for-elections)",

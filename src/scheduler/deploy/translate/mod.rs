@@ -29,7 +29,9 @@ mod resources;
 mod route_options;
 mod secrets;
 mod sender;
+mod shared_volumes;
 mod side_images;
+mod standby;
 mod store;
 mod swarm;
 #[cfg(test)]
@@ -38,8 +40,10 @@ mod unsupported;
 mod update;
 mod upkeep;
 
+pub(crate) use binds::{is_kept, relative_name};
 pub use copies::own_volumes;
 pub use keys::KEYS;
 pub use project::{Context, DataPath, TranslateError, Translated, translate};
 pub(crate) use sender::checkout;
 pub(crate) use side_images::add_side_images;
+pub(crate) use standby::standby_rule;

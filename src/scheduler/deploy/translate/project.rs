@@ -36,6 +36,8 @@ pub struct Context {
     pub tree_contents: BTreeMap<String, String>,
     /// The read-only paths, by their names, that containers have written at that place. They stay data.
     pub written: BTreeSet<String>,
+    /// The absolute paths that the project's standby keeps. They stay data too.
+    pub standby_paths: BTreeSet<String>,
     /// The services that the fleet keeps on the home host already, so that the user has been told why.
     pub kept_home: BTreeSet<String>,
     /// Whether the deployment replaces the containers of services that have changed.
@@ -126,6 +128,7 @@ impl Draft<'_> {
         self.add_store()?;
         self.add_secrets_and_configs()?;
         self.add_mounts()?;
+        self.add_writers();
         self.add_placement();
         self.add_policies()?;
         self.add_upkeep()?;

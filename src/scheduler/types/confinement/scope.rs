@@ -31,7 +31,9 @@ impl Scope {
     }
 
     /// What a deployment needs to know of the hosts, without anything of other projects.
-    pub fn fleet(&self, all: FleetView) -> FleetView {
+    pub fn fleet(&self, mut all: FleetView) -> FleetView {
+        all.standbys.retain(|project, _| self.0.contains_key(project));
+        all.recent_standbys.retain(|project| self.0.contains_key(project));
         let FleetView { server, hosts, mut volumes, mut data_homes, mut networks, .. } = all;
         let narrow = |(name, view): (String, HostView)| {
             (name, HostView { host: self.host(view.host), ..view })

@@ -11,7 +11,7 @@ use super::folder::{Folder, on_laptop};
 use crate::translate::project::Context;
 
 /// Nothing below these keys reaches a server.
-const NOT_SENT: &str = "build credential_spec develop env_file extends models provider";
+const NOT_SENT: &str = "build credential_spec develop env_file extends models provider x-standby";
 const SEEDS: u8 = 3;
 
 fn cases() -> impl Iterator<Item = [&'static str; 3]> {

@@ -8,5 +8,7 @@ mod placement;
 mod primary;
 mod refusals;
 mod selection;
+mod shared_volumes;
+mod standby;
 mod swarm;
 mod template;

@@ -156,7 +156,9 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
             "x-primary",
             "x-publish",
             "x-rebalance",
+            "x-shared",
             "x-singleton",
+            "x-standby",
             "x-store",
             "x-swarm"
         ]
