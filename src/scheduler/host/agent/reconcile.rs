@@ -439,7 +439,7 @@ async fn gates_changed(gates: Option<&mut watch::Receiver<Gates>>) {
     {
         return;
     }
-    std::future::pending().await;
+    std::future::pending::<()>().await;
 }
 
 /// Whether an order is in the middle of its steps.
