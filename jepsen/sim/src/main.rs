@@ -3,7 +3,7 @@
 //!
 //! Only the environment is simulated (see `raft/sim` and `store/memory`). Consensus, the log,
 //! snapshots, the peer protocol, the state machine, watches, sessions and the leader's duties are
-//! the real code. One seed in five runs the scheduler on these servers (`fleet`), one in ten
+//! the real code. One seed in four runs the scheduler on these servers (`fleet`), one in ten
 //! runs etcd's API (`etcd`), and one in ten ZooKeeper's (`zookeeper`).
 //!
 //! The method comes from FoundationDB's simulation, TigerBeetle's VOPR and openraft's own fuzzer.
@@ -74,6 +74,9 @@ enum Command {
         /// Runs only the seeds with an operator's routines on a replicating database.
         #[arg(long, conflicts_with_all = ["etcd", "zookeeper"])]
         routines: bool,
+        /// Runs only the seeds of `x-standby`.
+        #[arg(long, conflicts_with_all = ["routines", "etcd", "zookeeper"])]
+        standby: bool,
         /// Runs only the seeds of etcd's API.
         #[arg(long, conflicts_with = "scheduler")]
         etcd: bool,
@@ -103,9 +106,20 @@ enum Command {
 fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::One { seed, json, history } => run_one(seed, json, history.as_deref()),
-        Command::Run { from, seeds, jobs, until_found, scheduler, routines, etcd, zookeeper } => {
+        Command::Run {
+            from,
+            seeds,
+            jobs,
+            until_found,
+            scheduler,
+            routines,
+            standby,
+            etcd,
+            zookeeper,
+        } => {
             let chosen = (from..).filter(|seed| !scheduler || fleet::is_scheduler_seed(*seed));
             let chosen = chosen.filter(|seed| !routines || fleet::is_routines_seed(*seed));
+            let chosen = chosen.filter(|seed| !standby || fleet::is_standby_seed(*seed));
             let chosen = chosen.filter(|seed| !etcd || etcd::is_etcd_seed(*seed));
             let chosen = chosen.filter(|seed| !zookeeper || zookeeper::is_zookeeper_seed(*seed));
             run(chosen.take(usize::try_from(seeds)?), jobs, until_found)

@@ -42,6 +42,7 @@ impl Features {
     /// `None` if the seed doesn't run the scheduler.
     pub(super) fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
+            0 if is_standby_seed(seed) => Some(Self::NONE),
             4 => Some(COMBINATIONS[(seed / 10 % 4) as usize]),
             9 if is_routines_seed(seed) => Some(Self { routines: true, ..Self::NONE }),
             9 => Some(Self {
@@ -55,17 +56,22 @@ impl Features {
     }
 }
 
-/// One seed in five tests the scheduler.
+/// One seed in five tests the scheduler, and so do those of the standby.
 pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
     Features::of(seed).is_some()
 }
 
-/// One in eight of those tests the routines around a database.
+/// One seed in twenty tests `x-standby`. The first 40 seeds are left to the planted bugs that they find.
+pub(crate) fn is_standby_seed(seed: u64) -> bool {
+    seed > 40 && seed % 20 == 10
+}
+
+/// One seed in forty tests the routines around a database.
 pub(crate) fn is_routines_seed(seed: u64) -> bool {
     seed % 40 == 39
 }
 
-/// One in sixteen of those tests a larger fleet in which many hosts fall silent.
+/// One seed in eighty tests a larger fleet in which many hosts fall silent.
 pub(super) fn is_silence_seed(seed: u64) -> bool {
     seed % 80 == 59
 }

@@ -7,7 +7,8 @@
 //!
 //! Some seeds have further `features`. Each of `autoscaling`, `copies`, `home`, `jobs` and `moves` has what drives its feature,
 //! and the oracle's rules for it. After the faults, such a seed fails unless its features work. `what_if` compares a
-//! forecast with the loss of a host. The seeds of `routines` and of `silence` have projects and rules of their own.
+//! forecast with the loss of a host. The seeds of `routines`, `silence` and `standby` have projects and rules of
+//! their own.
 
 mod autoscaling;
 mod copies;
@@ -26,9 +27,10 @@ mod record;
 mod routines;
 mod scenario;
 mod silence;
+mod standby;
 mod tunnels;
 mod wall_clock;
 mod what_if;
 
-pub(crate) use features::{is_routines_seed, is_scheduler_seed};
+pub(crate) use features::{is_routines_seed, is_scheduler_seed, is_standby_seed};
 pub(crate) use scenario::{Findings, run, shape};

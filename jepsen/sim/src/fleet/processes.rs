@@ -10,8 +10,8 @@ use std::time::Duration;
 use base::lifecycle::Tasks;
 use base::time;
 use controller::{Admin, Leader};
-use host::HostAgent;
 use host::simulated::{Engine, Keeper};
+use host::{HostAgent, Standbys};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -79,7 +79,7 @@ pub(super) struct Host {
     /// When its agent was last stopped.
     pub stopped_at: Option<Instant>,
     /// The node's id.
-    id: String,
+    pub id: String,
     agent: Option<Tasks>,
     tunnels: Tunnels,
 }
@@ -97,6 +97,11 @@ impl Host {
 
     /// Gives the host power, and starts its agent.
     pub(super) fn start(&mut self) {
+        self.start_with(None);
+    }
+
+    /// The same for a host that may keep data with `x-standby`.
+    pub(super) fn start_with(&mut self, standbys: Option<Standbys>) {
         if self.is_running() {
             return;
         }
@@ -105,7 +110,7 @@ impl Host {
         let (name, tasks) = (&self.link.name, Tasks::new());
         let (client, id, address) = (self.link.client(), self.id.clone(), name.clone());
         let agent = HostAgent { client, name: name.clone(), id, address };
-        tasks.spawn(Box::pin(agent.run(self.engine.clone(), tasks.shutdown())));
+        tasks.spawn(Box::pin(agent.run_with(self.engine.clone(), standbys, tasks.shutdown())));
         self.tunnels.listen(&self.link, Keeper::new(self.engine.clone()), &tasks);
         self.agent = Some(tasks);
     }
@@ -129,8 +134,12 @@ impl Host {
 
     /// Lets the agent shut down, as for an upgrade.
     pub(super) async fn shut_down(&mut self) {
+        self.shut_down_within(Duration::from_secs(2)).await;
+    }
+
+    pub(super) async fn shut_down_within(&mut self, limit: Duration) {
         if let Some(tasks) = &self.agent {
-            tasks.stop(Duration::from_secs(2)).await;
+            tasks.stop(limit).await;
         }
         self.kill();
     }

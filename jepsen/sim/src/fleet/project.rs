@@ -170,5 +170,6 @@ fn first_program(name: &str, rng: &mut StdRng) -> Program {
         restart: if longest_run.is_some() { Restart::Never } else { Restart::Always },
         volumes: volume.into_iter().collect(),
         anonymous: (name == CACHE).then(|| "/cache".to_owned()).into_iter().collect(),
+        ..Program::default()
     }
 }

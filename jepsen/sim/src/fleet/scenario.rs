@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::autoscaling::Load;
 use super::faults::Faults;
-use super::features::{Features, is_routines_seed, is_silence_seed};
+use super::features::{Features, is_routines_seed, is_silence_seed, is_standby_seed};
 use super::goal::Goal;
 use super::home::HomeLoss;
 use super::link::{Link, Store};
@@ -26,7 +26,7 @@ use super::processes::{self, Engines, Host};
 use super::project::{HOME, JOB, MIGRATION, PROJECT, RING};
 use super::record::{SharedRecord, note_stored_ends};
 use super::tunnels::Tunnels;
-use super::{jobs, routines, silence, wall_clock, what_if};
+use super::{jobs, routines, silence, standby, wall_clock, what_if};
 use crate::check;
 use crate::nemesis::Nemesis;
 use crate::plan::{Fault, Plan};
@@ -70,6 +70,9 @@ pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis
     }
     if is_silence_seed(plan.seed) {
         return Box::pin(silence::run(plan, &store, nemesis)).await;
+    }
+    if is_standby_seed(plan.seed) {
+        return Box::pin(standby::run(plan, &store, nemesis)).await;
     }
 
     let mut scenario = Scenario::new(plan, &store);

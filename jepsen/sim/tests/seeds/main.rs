@@ -68,6 +68,17 @@ fn living_hosts_keep_their_containers_when_many_fall_silent() {
     assert!(outcome.contains(r#""wrong":[]"#) && outcome.contains("slow_steps"), "{outcome}");
 }
 
+#[test]
+fn a_standby_keeps_its_promises_under_faults() {
+    let outcomes = [50, 70, 90].map(run_seed);
+    for outcome in &outcomes {
+        assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
+    }
+    for feature in ["standby_automatic_failovers", "standby_lost_writes"] {
+        assert!(outcomes.iter().any(|outcome| outcome.contains(feature)), "no seed has {feature}");
+    }
+}
+
 /// The trace, operations, faults and verdict must be byte-identical in every run.
 #[test]
 fn a_seed_replays_to_the_same_trace() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
+use fleet_types::standby::Support;
 use fleet_types::template::{Credentials, Template};
 use fleet_types::{ContainerUse, HostUse, Phase, Platform, Resources, Sample};
 use parking_lot::{Mutex, MutexGuard};
@@ -57,6 +58,11 @@ impl Engine {
         self.change(Machine::cut_power);
     }
 
+    /// Ends all containers and the engine, as the first step of an orderly shutdown. The disk still works.
+    pub fn shut_down(&self) {
+        self.change(Machine::shut_down);
+    }
+
     /// Ends a power cut. Containers start again as their restart policies say.
     pub fn boot(&self) {
         self.change(Machine::boot);
@@ -83,6 +89,11 @@ impl Engine {
             self.changes.notify_one();
         }
         machine
+    }
+
+    /// Lets [`Runtime::changed`] return.
+    pub(super) fn notify(&self) {
+        self.changes.notify_one();
     }
 
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut Machine, Instant) -> T) -> T {
@@ -122,6 +133,7 @@ impl Runtime for Engine {
                 volumes: volumes
                     .map(|(name, volume)| (name.clone(), volume.project.clone()))
                     .collect(),
+                standby: machine.pool.is_supported.then(Support::default),
                 ..Inventory::default()
             }
         })

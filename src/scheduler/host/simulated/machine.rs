@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engines::standby::Dataset;
+use fleet_types::standby::{Part, Rule};
 use fleet_types::{ContainerUse, Health, HostUse, Phase, Report, Restart};
 use tokio::time::Instant;
 
+use super::pool::{Files, Pool};
 use super::program::Program;
 use super::volumes::{Volumes, Write};
 use crate::Candidates;
@@ -32,6 +35,8 @@ pub struct Run {
     pub data: BTreeMap<String, String>,
     /// What each named volume contained at the start.
     pub found: BTreeMap<String, BTreeSet<Write>>,
+    /// The writes of clients that each volume and bind mount contained at the start.
+    pub files: Files,
     /// When it started.
     pub started: Instant,
     /// When it became healthy.
@@ -51,12 +56,19 @@ struct Held {
     ends: Option<(Instant, i64)>,
     /// When it becomes healthy.
     recovers: Option<Instant>,
+    /// The dataset to which its mounts lead. It starts only while that is open.
+    dataset: Option<Dataset>,
+    /// Whether its present run ends because its data was closed.
+    is_closing: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Machine {
     pub host: String,
+    /// Whether the engine is off. The disk works until the power is gone too.
     pub is_off: bool,
+    pub lacks_power: bool,
+    pub pool: Pool,
     pub images: BTreeSet<String>,
     pub volumes: Volumes,
     pub runs: Vec<Run>,
@@ -193,7 +205,17 @@ impl Machine {
                 ..Report::default()
             },
         };
-        let held = Held { container, program, data, run: None, ends: None, recovers: None };
+        let dataset = program.parts().find_map(|part| self.pool.bound.get(&part).cloned());
+        let held = Held {
+            dataset,
+            container,
+            program,
+            data,
+            run: None,
+            ends: None,
+            recovers: None,
+            is_closing: false,
+        };
         self.held.insert(id.clone(), held);
         self.relist(&id);
         Ok(id)
@@ -213,7 +235,10 @@ impl Machine {
     pub(super) fn start(&mut self, id: &str, now: Instant) -> Result<(), RuntimeError> {
         let Some(held) = self.held.get_mut(id) else { return refusal("no such container") };
         if held.run.is_none() {
-            held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
+            if !held.can_mount(&self.pool) {
+                return refusal("the source of a mount doesn't exist");
+            }
+            held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
             self.ordered.insert(id.to_owned());
         }
         self.relist(id);
@@ -250,7 +275,56 @@ impl Machine {
         Ok(())
     }
 
+    /// Stops the containers of a project whose data is closed, and returns when they will have ended.
+    pub(super) fn interrupt(&mut self, project: &str, now: Instant) -> Instant {
+        let mut last = now;
+        for held in self.held.values_mut() {
+            if held.run.is_some() && held.container.project == project {
+                let end = (now + held.program.stops_after.min(Rule::FENCE_GRACE), TERMINATED);
+                last = last.max(held.ends.insert(held.ends.map_or(end, |own| own.min(end))).0);
+                held.is_closing = true;
+            }
+        }
+        self.relist_all();
+        last
+    }
+
+    /// Removes the containers of these services. Returns false, and removes none, if one runs.
+    pub(super) fn remove_services(&mut self, project: &str, services: &BTreeSet<String>) -> bool {
+        if self.held.values().any(|held| held.is_of(project, services) && held.run.is_some()) {
+            return false;
+        }
+        self.held.retain(|_, held| !held.is_of(project, services));
+        self.relist_all();
+        true
+    }
+
+    pub(super) fn is_in_use(&self, dataset: &Dataset) -> bool {
+        self.held.values().any(|held| held.run.is_some() && held.dataset.as_ref() == Some(dataset))
+    }
+
+    /// Adds a client's write to each part of each running container, and returns these parts.
+    pub(super) fn write(&mut self, number: u32) -> BTreeSet<Part> {
+        let mut written = BTreeSet::new();
+        for held in self.held.values().filter(|held| held.run.is_some()) {
+            for part in held.program.parts() {
+                let mounted = held.dataset.as_ref();
+                if let Some(writes) = self.pool.writes(&mut self.volumes, mounted, &part) {
+                    writes.insert(number);
+                    written.insert(part);
+                }
+            }
+        }
+        written
+    }
+
     pub(super) fn cut_power(&mut self, now: Instant) {
+        self.shut_down(now);
+        self.lacks_power = true;
+        self.pool.gates.clear();
+    }
+
+    pub(super) fn shut_down(&mut self, now: Instant) {
         self.is_off = true;
         self.candidates = None;
         self.ordered.clear();
@@ -263,9 +337,10 @@ impl Machine {
 
     pub(super) fn boot(&mut self, now: Instant) {
         self.is_off = false;
+        self.lacks_power = false;
         for held in self.held.values_mut() {
-            if held.container.was_interrupted && held.is_restarted_by_engine() {
-                held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
+            if held.container.was_interrupted && held.is_restarted_by_engine(&self.pool) {
+                held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
             }
         }
         self.relist_all();
@@ -278,8 +353,8 @@ impl Machine {
             if held.program.name == program {
                 self.ordered.remove(&held.container.report.id);
                 held.end(&mut self.runs, &mut self.volumes, (now, 1));
-                if held.is_restarted_by_engine() {
-                    held.begin(&self.host, &mut self.runs, &mut self.volumes, now);
+                if held.is_restarted_by_engine(&self.pool) {
+                    held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
                 }
             }
         }
@@ -292,13 +367,24 @@ impl Held {
         self.recovers.into_iter().chain(self.ends.map(|(at, _)| at))
     }
 
-    fn is_restarted_by_engine(&self) -> bool {
-        self.program.restart != Restart::Never && !self.container.is_singleton
+    fn is_of(&self, project: &str, services: &BTreeSet<String>) -> bool {
+        self.container.project == project && services.contains(&self.program.name)
     }
 
-    fn begin(&mut self, host: &str, runs: &mut Vec<Run>, volumes: &mut Volumes, now: Instant) {
+    fn can_mount(&self, pool: &Pool) -> bool {
+        self.dataset.as_ref().is_none_or(|dataset| pool.is_open(dataset))
+    }
+
+    fn is_restarted_by_engine(&self, pool: &Pool) -> bool {
+        self.program.restart != Restart::Never
+            && !self.container.is_singleton
+            && self.can_mount(pool)
+    }
+
+    fn begin(&mut self, runs: &mut Vec<Run>, volumes: &mut Volumes, pool: &mut Pool, now: Instant) {
         let (Container { instance, incarnation, report, was_interrupted, .. }, program) =
             (&mut self.container, &self.program);
+        let host = volumes.host.clone();
         tracing::debug!(host, instance, program.version, "a simulated container starts");
         *was_interrupted = false;
         (report.phase, report.exit_code) = (Phase::Running, 0);
@@ -317,14 +403,19 @@ impl Held {
             found.insert(name.clone(), files.writes.clone());
             files.writes.insert(Write::First(id.clone()));
         }
+        let files = program.parts().map(|part| {
+            let writes = pool.writes(volumes, self.dataset.as_ref(), &part).cloned();
+            (part, writes.unwrap_or_default())
+        });
         runs.push(Run {
             id,
-            host: host.to_owned(),
+            host,
             instance: instance.clone(),
             incarnation: incarnation.clone(),
             program: program.clone(),
             data,
             found,
+            files: files.collect(),
             started: now,
             healthy: None,
             ended: None,
@@ -339,6 +430,7 @@ impl Held {
             volumes.create(name, None).data.writes.insert(Write::Last(run.id.clone()));
         }
         (self.ends, self.recovers) = (None, None);
+        self.container.was_interrupted |= std::mem::take(&mut self.is_closing);
         let report = &mut self.container.report;
         (report.phase, report.exit_code) = (Phase::Exited, code);
         report.is_serving = false;

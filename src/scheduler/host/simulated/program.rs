@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fleet_types::api::Definition;
-use fleet_types::template::{RoleCommands, Template};
+use fleet_types::standby::Part;
+use fleet_types::template::{NamedVolume, RoleCommands, Template};
 use fleet_types::{Image, PrimaryRule, Restart, SLOT, Service, Volume, VolumePattern};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::runtime::RuntimeError;
 
@@ -35,6 +36,9 @@ pub struct Program {
     pub volumes: BTreeSet<String>,
     /// The paths of its anonymous volumes.
     pub anonymous: BTreeSet<String>,
+    /// The paths on the host of its writable bind mounts.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub paths: BTreeSet<String>,
 }
 
 impl Program {
@@ -75,6 +79,26 @@ impl Program {
             template.request = request;
         }
         Definition { service, template, credentials: None }
+    }
+
+    /// The same with the mounts in its template, from which the server derives the data of `x-standby`.
+    pub fn definition_with_mounts(&self) -> Definition {
+        let mut definition = self.definition();
+        let template = &mut definition.template;
+        template.volumes =
+            self.volumes.iter().map(|name| (name.clone(), NamedVolume::default())).collect();
+
+        let sources = self.volumes.iter().chain(&self.paths).enumerate();
+        let binds: Vec<_> = sources.map(|(at, source)| format!("{source}:/data{at}:rw")).collect();
+        template.request.insert("HostConfig".to_owned(), json!({ "Binds": binds }));
+        definition.service.placement.home = self.paths.first().map(|path| format!("mounts {path}"));
+        definition
+    }
+
+    /// Its named volumes and bind mounts.
+    pub(super) fn parts(&self) -> impl Iterator<Item = Part> {
+        let volumes = self.volumes.iter().cloned().map(Part::Volume);
+        volumes.chain(self.paths.iter().cloned().map(Part::Path))
     }
 
     /// The program with the names that its volumes have for one copy.

@@ -41,7 +41,7 @@ pub(super) struct Volume {
 #[derive(Default)]
 pub(super) struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
-    host: String,
+    pub host: String,
     last_inode: u64,
 }
 
