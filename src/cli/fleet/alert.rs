@@ -126,7 +126,7 @@ impl Add {
 
 impl Ls {
     async fn run(&self, console: &mut Console<'_>) -> Result<u8> {
-        let view: AlertsView = self.target.open()?.get_json(PATH, &[]).await?;
+        let view = self.target.open()?.get_json::<AlertsView>(PATH, &[]).await?.merged();
         if self.listing.is_json() {
             return console.print(serde_json::to_string_pretty(&view)?).map(|()| DONE);
         } else if view.webhooks.is_empty() {

@@ -80,6 +80,7 @@ impl Status {
                 .healings()
                 .into_iter()
                 .chain(report.slow_servers())
+                .chain(report.ready_standbys())
                 .chain(summaries.into_iter().flatten());
             for note in notes.chain(report.backups.clone()).chain(report.local_users()) {
                 console.print(printable(&note).take(PROBLEM_CHARS_MAX).collect::<String>())?;
@@ -185,6 +186,23 @@ mod tests {
             let (code, out, _, _) = COMMANDS.run_with(&["status"], &answers);
             assert_eq!((code, out.contains("networks can't be read")), (expected, expected == 2));
         }
+    }
+
+    #[test]
+    fn a_standby_that_is_ready_has_a_line() {
+        let agent = (200, r#"{"Config":{"Datacenter":"dc1"},"DebugConfig":{"DevMode":true}}"#);
+        let summary = r#"{"standbys":[{"project":"p","active_host":"h1","behind_ms":7,"is_ready":true,"text":"it is on h2"}]}"#;
+        let members = members(1, "0.2.0");
+        let leader = (200, "\"10.0.0.1:8300\"");
+        let none = (200, "[]");
+        let mut answers = vec![agent, (200, &*members), leader, SERVICES, none, none, none];
+        answers.extend([(200, summary), NO_CONDITIONS, NO_DAMAGE]);
+
+        let (code, out, ..) = COMMANDS.run_with(&["status"], &answers);
+        assert!(code == 0 && out.contains("\np runs on h1; it is on h2.\n"), "{out}");
+        let (_, out, ..) = COMMANDS.run_with(&["status", "--json"], &answers);
+        let report: serde_json::Value = serde_json::from_str(&out).unwrap();
+        assert_eq!(report["Standbys"][0]["BehindMilliseconds"], 7);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use base::model::{MemberStatus, ServerHealth};
 use base::telemetry::{Gauge, Metrics, UseGauge, UseSeries};
+use fleet_types::standby::StandbyLine;
 use fleet_types::{HostFigures, ServiceUse, Summary, Traffic};
 use gossip::Gossip;
 use server::replica::Replica;
@@ -69,6 +70,9 @@ pub(super) fn register_scheduler(metrics: &Metrics, summary: watch::Receiver<Opt
         for (name, host) in &usage.hosts {
             add_host(series, name, host);
         }
+        for standby in &usage.standbys {
+            add_standby(series, standby);
+        }
     });
     metrics.before_reading(move |metrics| {
         let summary = summary.borrow();
@@ -119,6 +123,18 @@ fn add_host(series: &mut UseSeries, name: &str, HostFigures { capacity, used }: 
     }
 }
 
+/// A lag that is unknown has no series, so that it can't look like none.
+fn add_standby(series: &mut UseSeries, standby: &StandbyLine) {
+    let labels = [standby.project.as_str()];
+    series.add(UseGauge::StandbyReady, &labels, u8::from(standby.is_ready).into());
+    if let Some(millis) = standby.behind_ms {
+        series.add(UseGauge::StandbyLag, &labels, count(millis) / 1000.0);
+    }
+    if let Some(bytes) = standby.sent_bytes {
+        series.add(UseGauge::StandbySent, &labels, count(bytes));
+    }
+}
+
 /// The two rates with the names of their directions, if they are known.
 fn rates(traffic: Option<Traffic>, names: [&str; 2]) -> impl Iterator<Item = (&str, f64)> {
     names
@@ -134,4 +150,37 @@ fn length(length: usize) -> u64 {
 #[expect(clippy::cast_precision_loss, reason = "a gauge is read by people and graphs")]
 fn count(count: u64) -> f64 {
     count as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_has_series_for_what_is_known() {
+        let known = StandbyLine {
+            project: "shop".to_owned(),
+            behind_ms: Some(2500),
+            sent_bytes: Some(9),
+            is_ready: true,
+            ..StandbyLine::default()
+        };
+        let mut summary = Summary::default();
+        summary.usage.standbys =
+            vec![known, StandbyLine { project: "blog".to_owned(), ..StandbyLine::default() }];
+        let metrics = Metrics::new();
+        register_scheduler(&metrics, watch::channel(Some(summary)).1);
+
+        let text = metrics.text();
+        let lines = text.lines().filter_map(|line| line.strip_prefix("portolan_standby_"));
+        assert_eq!(
+            lines.collect::<Vec<_>>(),
+            [
+                r#"lag_seconds{project="shop"} 2.5"#,
+                r#"ready{project="blog"} 0"#,
+                r#"ready{project="shop"} 1"#,
+                r#"sent_bytes{project="shop"} 9"#,
+            ]
+        );
+    }
 }

@@ -1,6 +1,7 @@
 //! What a report says besides the problems.
 
-use serde_json::json;
+use fleet_types::standby::StandbyLine;
+use serde_json::{Value, json};
 
 use super::answers::Member;
 use super::problems::{Problem, Urgency};
@@ -74,6 +75,11 @@ impl Report {
         )
     }
 
+    /// A line for each standby that is ready. The others are among the problems.
+    pub fn ready_standbys(&self) -> Vec<String> {
+        self.standbys.iter().filter(|line| line.is_ready).map(standby_sentence).collect()
+    }
+
     /// The report as `status -json` prints it.
     pub fn json(&self, problems: &[Problem]) -> String {
         let problems: Vec<_> = problems
@@ -100,6 +106,7 @@ impl Report {
             "Healings": self.healings(),
             "SlowServers": self.slow_servers(),
             "Backups": self.backups,
+            "Standbys": self.standbys.iter().map(standby_json).collect::<Vec<_>>(),
             "Etcd": self.etcd,
             "ZooKeeper": self.zookeeper,
             "OtherDatacenters": self.datacenters(),
@@ -108,4 +115,19 @@ impl Report {
         });
         format!("{value:#}")
     }
+}
+
+fn standby_sentence(line: &StandbyLine) -> String {
+    format!("{} runs on {}; {}.", line.project, line.active_host, line.text)
+}
+
+fn standby_json(line: &StandbyLine) -> Value {
+    json!({
+        "Project": line.project,
+        "ActiveHost": line.active_host,
+        "StandbyHost": line.standby_host,
+        "BehindMilliseconds": line.behind_ms,
+        "Ready": line.is_ready,
+        "Condition": line.text,
+    })
 }

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use base::model::{DataFinding, ServerConditions};
 use fleet_types::Summary;
 use fleet_types::outcome::LastDeployment;
+use fleet_types::standby::StandbyLine;
 use serde::de::DeserializeOwned;
 
 use super::answers::{Agent, Check, Member, NetworkProblem, Node, Peer, Peers};
@@ -72,6 +73,8 @@ pub struct Report {
     pub(crate) deployments: BTreeMap<String, LastDeployment>,
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
+    /// The standby of each project that has one.
+    pub(crate) standbys: Vec<StandbyLine>,
     /// The problems of projects with which nothing fails yet.
     pub warnings: Vec<String>,
     /// What etcd's keyspaces use, if the agent is a server of a cluster that has them.
@@ -127,7 +130,7 @@ impl Report {
             (problems_of_networks(api).await, datacenters::read(api, &members).await)
         };
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
-        let (of_projects, Summary { deployments, backups, warnings, .. }) =
+        let (of_projects, Summary { deployments, backups, standbys, warnings, .. }) =
             if may_deploy && !leader.is_empty() {
                 read_projects(api).await
             } else {
@@ -144,6 +147,7 @@ impl Report {
             of_projects,
             deployments,
             backups,
+            standbys,
             warnings,
             etcd: agent.etcd,
             zookeeper: agent.zookeeper,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fleet_types::api::{Change, Definition, Deployment};
+use fleet_types::standby::{Machine, Part, Rule, Standby, StandbyReport};
 use fleet_types::template::Template;
 use fleet_types::{Host, Progress, Project, Report, Resources, Service, State, Wanted};
 use serde_json::{Value, json};
@@ -183,6 +184,37 @@ impl Fleet {
     pub fn drain(&mut self, host: &str) {
         self.state.settings.entry(host.to_owned()).or_default().is_drained = true;
         self.cut(&[], 0);
+    }
+
+    /// Deploys `db` with the volume `data` on h1 unless it is there, and writes the records of a standby on h2 that is ready.
+    pub fn up_with_ready_standby(&mut self, max_loss_ms: Option<u64>) {
+        if self.hosts("db").is_empty() {
+            self.up(&json!({"db": {"placement": {"volumes": ["data"]}}}));
+        }
+        assert_eq!(self.hosts("db"), "h1");
+
+        let [active, standby] =
+            ["h1", "h2"].map(|name| Machine { name: name.into(), id: name.into() });
+        let parts = [Part::Volume("data".to_owned())];
+        let record = Standby {
+            rule: Rule { max_loss_ms, ..Rule::default() },
+            active,
+            standby: Some(standby),
+            users: [("db".to_owned(), parts.clone().into())].into(),
+            parts: parts.into(),
+            ..Standby::default()
+        };
+        self.state.standbys.insert("p".to_owned(), record);
+
+        self.standby_report("h1").is_open = true;
+        *self.standby_report("h2") =
+            StandbyReport { has_snapshot: true, armed: Some(1), ..StandbyReport::default() };
+    }
+
+    /// What a host reports of the standby, to change it.
+    pub fn standby_report(&mut self, host: &str) -> &mut StandbyReport {
+        let reports = self.state.standby_reports.entry("p".to_owned()).or_default();
+        reports.entry(host.to_owned()).or_default()
     }
 
     /// Gives a host the label `zone`.

@@ -9,13 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet_types::backups::age;
+use fleet_types::standby::Standby;
 use fleet_types::what_if::{Effect, Harm, Target};
 use fleet_types::{
     Assignment, Health, Instance, Journal, Loss, OwnData, Phase, Progress, Project, Report,
     Service, Standing, State, Status, Wanted,
 };
 
+use crate::mounts::needs_home;
 use crate::plan::dry_run;
+use crate::standby_loss::{Takeover, of_receiver};
 
 /// Longer than any wait of the planner for a host.
 const LONG_GONE: Duration = Duration::from_hours(24);
@@ -32,16 +35,28 @@ pub fn effects_of_loss(state: &mut State, host: &str, has_quorum: bool) -> Vec<E
         before.iter().map(Outcome::unchanged).collect()
     };
 
-    let mut effects = Vec::new();
+    let mut effects = of_receiver(state, host, has_quorum);
     for ((name, before), after) in names.iter().zip(&before).zip(&after) {
         let project = &state.projects[name];
+        let takeover = Takeover::of(state, name, host, has_quorum);
+        effects.extend(takeover.iter().map(|takeover| takeover.of_data(state, name, host)));
+
         for (service, record) in project.services.iter().filter(|(_, own)| own.one_off_of.is_none())
         {
             let harmed =
                 Harmed { state, host, project: (name, project), service: (service, record) };
             let copies = before.get(service).copied().unwrap_or_default();
-            effects.extend(harmed.of_job().or_else(|| harmed.of_data()));
-            effects.extend(harmed.of_copies(copies, after, has_quorum));
+            match &takeover {
+                Some(takeover) if harmed.follows_standby() => {
+                    if copies.here > 0 && !harmed.is_job() {
+                        effects.push(takeover.of_service(name, service, host));
+                    }
+                }
+                _ => {
+                    effects.extend(harmed.of_job().or_else(|| harmed.of_data()));
+                    effects.extend(harmed.of_copies(copies, after, has_quorum));
+                }
+            }
             effects.extend(harmed.of_ports(copies));
         }
     }
@@ -144,6 +159,7 @@ impl Outcome {
 /// The records of a project that a dry run changes.
 struct Saved {
     project: Option<Project>,
+    standby: Option<Standby>,
     progress: Option<Progress>,
     journal: Option<Journal>,
     assignments: Option<BTreeMap<String, Assignment>>,
@@ -154,6 +170,7 @@ impl Saved {
     fn of(state: &State, name: &str) -> Self {
         Self {
             project: state.projects.get(name).cloned(),
+            standby: state.standbys.get(name).cloned(),
             progress: state.progress.get(name).cloned(),
             journal: state.journals.get(name).cloned(),
             assignments: state.assignments.get(name).cloned(),
@@ -163,6 +180,7 @@ impl Saved {
 
     fn restore(self, state: &mut State, name: &str) {
         put_back(&mut state.projects, name, self.project);
+        put_back(&mut state.standbys, name, self.standby);
         put_back(&mut state.progress, name, self.progress);
         put_back(&mut state.journals, name, self.journal);
         put_back(&mut state.assignments, name, self.assignments);
@@ -181,6 +199,12 @@ fn put_back<T>(records: &mut BTreeMap<String, T>, name: &str, record: Option<T>)
 fn plan_without(state: &mut State, host: &str, projects: &[String]) -> Vec<Outcome> {
     let saved: Vec<_> = projects.iter().map(|name| Saved::of(state, name)).collect();
     let volumes = state.volumes.clone();
+    for name in projects {
+        if let Some(takeover) = Takeover::of(state, name, host, true) {
+            takeover.assume_done(state, name);
+        }
+    }
+
     let was_live = state.live.remove(host);
     let version = state.host_versions.get(host).copied().unwrap_or_default();
     let down_for = state.down_for.insert(host.to_owned(), LONG_GONE);
@@ -241,10 +265,19 @@ impl Harmed<'_> {
         instances.filter(|(_, copy)| copy.service == self.service.0).map(|(name, _)| name)
     }
 
+    fn is_job(&self) -> bool {
+        self.service.1.cron.is_some() || self.project.1.is_job(self.service.0)
+    }
+
+    /// Whether it runs wherever the data of its project's standby is.
+    fn follows_standby(&self) -> bool {
+        let standby = self.state.standby(self.project.0);
+        standby.is_some_and(|record| record.is_user(self.service.0) || needs_home(self.service.1))
+    }
+
     fn of_copies(&self, before: Copies, after: &Outcome, has_quorum: bool) -> Option<Effect> {
         let service = self.service.1;
-        let is_job = service.cron.is_some() || self.project.1.is_job(self.service.0);
-        if before.here == 0 || is_job || service.is_global && before.elsewhere > 0 {
+        if before.here == 0 || self.is_job() || service.is_global && before.elsewhere > 0 {
             return None;
         }
 
@@ -288,13 +321,15 @@ impl Harmed<'_> {
 
     fn remedy_for_standstill(&self) -> Option<&'static str> {
         let (service, placement) = (self.service.1, &self.service.1.placement);
-        Some(if service.has_copy_volumes() {
+        Some(if self.follows_standby() {
+            "a standby that is ready; \"portolan status\" says what it lacks"
+        } else if service.has_copy_volumes() {
             "deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}"
         } else if service.has_volumes()
             || placement.stays.is_some()
             || placement.is_home_for_project_path()
         {
-            "a service that replicates its data, with \"x-per-replica: true\" on its volume"
+            "x-standby: {max_loss: 30s}, or a service that replicates its data, with \"x-per-replica: true\" on its volume"
         } else if placement.home.is_some() || service.is_global {
             return None;
         } else if !placement.constraints.is_empty() {

@@ -27,12 +27,23 @@ pub enum Kind {
     NoPrimary,
     /// Several copies are.
     TwoPrimaries,
+    /// The active host of a project is down, and its standby doesn't take over by itself. The kinds for standbys need
+    /// servers that all know them.
+    FailoverNeeded,
+    /// A project has just failed over to its standby, and has lost its last writes.
+    FailedOver,
     /// Visitors can't reach a host name of the ingress. This needs servers that all know it.
     SiteUnreachable,
     /// A service lacks copies that work.
     TooFewCopies,
     /// Another copy has just become the primary.
     PrimaryChanged,
+    /// A host can't keep or send the data of a standby, or a conversion or a planned move has failed.
+    StandbyFailed,
+    /// No host could take a project with `x-standby` over.
+    StandbyMissing,
+    /// A standby is too far behind.
+    StandbyLate,
     /// A container exits again and again.
     CrashLoop,
     /// The kernel has killed a process of a container.
@@ -64,6 +75,18 @@ impl Kind {
     pub fn is_critical(self) -> bool {
         self <= Self::TooFewCopies
     }
+
+    /// Whether it is one of the kinds for standbys.
+    pub fn is_of_standby(self) -> bool {
+        matches!(
+            self,
+            Self::FailoverNeeded
+                | Self::FailedOver
+                | Self::StandbyFailed
+                | Self::StandbyMissing
+                | Self::StandbyLate
+        )
+    }
 }
 
 /// The name in JSON.
@@ -86,7 +109,7 @@ pub struct Subject {
     /// The host.
     pub host: String,
     /// The folder of a disk, a damaged file, the host name of a site or a certificate, another datacenter,
-    /// a new primary, or the number of a version.
+    /// a new primary, the time of a failover, or the number of a version.
     pub name: String,
 }
 
@@ -174,6 +197,26 @@ pub struct AlertsView {
     pub webhooks: Vec<WebhookView>,
     /// The open alerts, the most urgent first.
     pub alerts: Vec<Alert>,
+    /// In an answer of the API, those for standbys are here. An older command line can't decode their kinds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standby_alerts: Vec<Alert>,
+}
+
+impl AlertsView {
+    /// The view as the API sends it.
+    pub fn new(webhooks: Vec<WebhookView>, open: Vec<Alert>) -> Self {
+        let (standby_alerts, alerts) =
+            open.into_iter().partition(|alert| alert.subject.kind.is_of_standby());
+        Self { webhooks, alerts, standby_alerts }
+    }
+
+    /// The view with all open alerts in [`Self::alerts`].
+    #[must_use]
+    pub fn merged(mut self) -> Self {
+        self.alerts.append(&mut self.standby_alerts);
+        self.alerts.sort_by_key(|alert| alert.subject.kind);
+        self
+    }
 }
 
 /// A webhook without its URL.

@@ -19,6 +19,7 @@ use crate::api::{ContainerView, HostView, ProjectView};
 use crate::outcome::LastDeployment;
 use crate::records::{Entry, Resources};
 use crate::sample::{ContainerUse, HostUse};
+use crate::standby::StandbyLine;
 
 /// The number of containers in a [`Listing`].
 pub const PAGE_ROWS: usize = 50;
@@ -116,6 +117,12 @@ pub struct ProjectOverview {
     /// The services that have no primary or several, each with a sentence.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub primary_problems: BTreeMap<String, String>,
+    /// Its standby, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyLine>,
+    /// A sentence for each host with writes that a failover has lost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_writes: Vec<String>,
     /// The selected containers.
     pub listing: Listing,
 }

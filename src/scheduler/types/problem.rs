@@ -7,6 +7,7 @@ use units::size;
 
 use crate::limits::LOSS_STEP;
 use crate::sample::Disk;
+use crate::standby::{Condition, moment};
 use crate::summary::Trouble;
 use crate::volumes::Kind;
 
@@ -45,6 +46,16 @@ pub enum Problem {
     NotListening { project: String, container: String, host: String },
     /// Services wait for the data on the home host of their project.
     HomeDown { project: String, host: String },
+    /// The standby of a project is not ready.
+    Standby { project: String, condition: Condition },
+    /// A host has writes that a failover has lost. `more` is the number of volumes that are not named.
+    LostWrites {
+        project: String,
+        host: String,
+        as_of_ms: Option<u64>,
+        volumes: Vec<String>,
+        more: usize,
+    },
     /// A container can't start, or doesn't work.
     Container {
         project: String,
@@ -137,6 +148,8 @@ impl Problem {
             | Self::PathReplaced { project, .. }
             | Self::NotListening { project, .. }
             | Self::HomeDown { project, .. }
+            | Self::Standby { project, .. }
+            | Self::LostWrites { project, .. }
             | Self::Container { project, .. }
             | Self::Blocked { project, .. }
             | Self::Unmeasured { project, .. }
@@ -156,6 +169,18 @@ impl Problem {
             | Self::BackupWarning { .. }
             | Self::Webhook { .. }
             | Self::Ingress(_) => None,
+        }
+    }
+
+    /// Whether nothing fails yet.
+    pub fn is_warning(&self) -> bool {
+        match self {
+            Self::BackupWarning { .. }
+            | Self::CopiesTogether { .. }
+            | Self::LostWrites { .. }
+            | Self::Ingress(IngressProblem::Leaving { .. }) => true,
+            Self::Standby { condition, .. } => condition.is_warning(),
+            _ => false,
         }
     }
 
@@ -227,6 +252,19 @@ impl fmt::Display for Problem {
                  \"portolan compose -p {project} home HOST\" gives the project another one. With x-backup, \
                  run \"portolan node rm --restore {host}\" instead"
             ),
+            Self::Standby { project, condition } => {
+                write!(f, "the standby of {project} {condition}")
+            }
+            Self::LostWrites { project, host, as_of_ms, volumes, more } => {
+                let snapshot = as_of_ms.map_or("its standby's snapshot".to_owned(), moment);
+                let more = if *more > 0 { format!(" and {more} more") } else { String::new() };
+                write!(
+                    f,
+                    "a failover of {project} has lost the writes after {snapshot}. {host} keeps them as old data: \
+                     {}{more}. \"portolan volume export\" reads such a volume, and \"portolan volume rm\" deletes it",
+                    volumes.join(", ")
+                )
+            }
             Self::Container { container, host, trouble, is_out_of_memory, .. } => {
                 let is_cause = *is_out_of_memory && *trouble == Trouble::Restarting;
                 let cause = if is_cause { ": it runs out of memory" } else { "" };

@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::MANY_SILENT_HOSTS;
 use crate::outcome::LastDeployment;
-use crate::problem::{IngressProblem, Problem};
+use crate::problem::Problem;
 use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Restart, Service, Wanted};
+use crate::standby::{self, StandbyLine};
 use crate::state::{Standing, State};
 use crate::usage::Usage;
 
@@ -33,6 +34,9 @@ pub struct Summary {
     pub warnings: Vec<String>,
     /// Sentences on the last backups, and on the data that has none.
     pub backups: Vec<String>,
+    /// The standby of each project that has one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<StandbyLine>,
     /// What has become of the newest version of each project.
     pub deployments: BTreeMap<String, LastDeployment>,
     /// What services and hosts use. Only the leader has this, for its metrics.
@@ -113,14 +117,7 @@ impl Summary {
     /// Puts the sentences of these problems into the summary.
     #[must_use]
     pub fn with_problems(self, problems: &[Problem]) -> Self {
-        let warnings = problems.iter().filter(|problem| {
-            matches!(
-                problem,
-                Problem::BackupWarning { .. }
-                    | Problem::CopiesTogether { .. }
-                    | Problem::Ingress(IngressProblem::Leaving { .. })
-            )
-        });
+        let warnings = problems.iter().filter(|problem| problem.is_warning());
         Self {
             warnings: warnings.map(ToString::to_string).collect(),
             problems: problems.iter().map(ToString::to_string).collect(),
@@ -134,7 +131,10 @@ impl Summary {
         for (name, project) in &state.projects {
             summary.deployments.extend(project.last_deployment().map(|last| (name.clone(), last)));
         }
+        summary.standbys = StandbyLine::all(state);
+
         problems.extend(silent_hosts(state));
+        problems.extend(standby::problems(state).into_iter().take(PROBLEMS_MAX / 2));
         problems.extend(crate::primaries::problems(state).take(PROBLEMS_MAX / 2));
         problems.extend(homes_down(state).take(PROBLEMS_MAX / 4));
         problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
@@ -170,6 +170,8 @@ impl Summary {
             crate::backups::problems(state, state.now).into_iter().map(|(_, problem)| problem),
         );
         // These are only warnings, so they come last and push no failure out.
+        let with_reports = state.standby_reports.keys();
+        problems.extend(with_reports.flat_map(|project| standby::lost_writes(state, project)));
         let projects = state.assignments.keys();
         problems
             .extend(projects.flat_map(|project| crate::volumes::copies_together(state, project)));
@@ -273,6 +275,11 @@ fn silent_hosts(state: &State) -> Option<Problem> {
 /// The projects that need a home host which is down. If that host has left the fleet, the planner names the remedy.
 fn homes_down(state: &State) -> impl Iterator<Item = Problem> {
     state.projects.iter().filter_map(move |(name, project)| {
+        // The condition of a standby has the right advice.
+        if state.standby(name).is_some() {
+            return None;
+        }
+
         let home = &project.home;
         let is_at_home =
             |volume: &String| state.volumes.get(volume).is_some_and(|record| record.host == *home);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::records::Resources;
 use crate::sample::{ContainerUse, HostUse};
+use crate::standby::StandbyLine;
 use crate::state::State;
 
 /// Maximum number of services that have metrics. Each has up to eight series.
@@ -16,6 +17,8 @@ pub struct Usage {
     pub services: Vec<ServiceUse>,
     /// The hosts that have a sample.
     pub hosts: BTreeMap<String, HostFigures>,
+    /// The standbys of projects.
+    pub standbys: Vec<StandbyLine>,
 }
 
 /// What a service uses.
@@ -68,7 +71,7 @@ impl Usage {
             let capacity = state.hosts.get(name)?.capacity;
             Some((name.clone(), HostFigures { capacity, used: sample.host.clone() }))
         });
-        Self { services, hosts: hosts.collect() }
+        Self { services, hosts: hosts.collect(), standbys: StandbyLine::all(state) }
     }
 }
 

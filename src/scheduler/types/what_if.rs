@@ -24,7 +24,7 @@ pub struct Effect {
     pub harm: Harm,
     /// What is harmed.
     pub target: Target,
-    /// Its name: `PROJECT/SERVICE`, or a host name.
+    /// Its name: `PROJECT/SERVICE`, a project with a standby, or a host name.
     pub name: String,
     /// What happens, in a sentence.
     pub text: String,
@@ -43,7 +43,7 @@ pub enum Harm {
     Stops,
     /// Something is away for some seconds, and comes back by itself.
     Pauses,
-    /// A service goes on with fewer copies.
+    /// A service goes on with fewer copies, or a project without its standby.
     Weakens,
 }
 

@@ -3,6 +3,7 @@
 use fleet_types::Setback;
 use fleet_types::api::ProjectView;
 use fleet_types::overview::ProjectOverview;
+use fleet_types::standby::StandbyLine;
 
 use super::container;
 use crate::text::count;
@@ -16,6 +17,8 @@ enum Remark<'a> {
     DeploymentFailed(String),
     Ahead(String),
     Error(&'a str),
+    Standby(&'a StandbyLine),
+    LostWrites(&'a str),
     HostError { host: &'a str, why: &'a str },
     Unplaced { container: &'a str, why: &'a str },
     Blocked { service: &'a str, why: &'a str },
@@ -31,6 +34,10 @@ impl Remark<'_> {
         let (tone, text) = match self {
             Self::DeploymentFailed(sentence) | Self::Ahead(sentence) => (Tone::Warn, sentence),
             Self::Error(why) => (Tone::Bad, why.to_owned()),
+            Self::Standby(line) => {
+                (if line.is_ready { Tone::Good } else { Tone::Bad }, line.text.clone())
+            }
+            Self::LostWrites(sentence) => (Tone::Warn, sentence.to_owned()),
             Self::HostError { host, why } => (Tone::Bad, format!("on {host}: {why}")),
             Self::Unplaced { container, why } => {
                 (Tone::Bad, format!("{container} has no place: {why}"))
@@ -57,7 +64,7 @@ impl Remark<'_> {
 
 /// The first notices, those of failing containers first.
 pub(super) fn of_project(
-    ProjectOverview { view, listing, primary_problems, .. }: &ProjectOverview,
+    ProjectOverview { view, listing, primary_problems, standby, lost_writes, .. }: &ProjectOverview,
 ) -> Vec<Notice> {
     let failing = listing.rows.iter().filter_map(|row| {
         let link =
@@ -65,7 +72,9 @@ pub(super) fn of_project(
         Some(Notice { link: Some(link), ..container::trouble(&row.container)? })
     });
     let of_primaries = primary_problems.values().map(|why| Remark::Error(why));
-    let others = of_primaries.chain(remarks(view)).map(Remark::notice);
+    let of_standby = standby.iter().map(Remark::Standby);
+    let of_standby = of_standby.chain(lost_writes.iter().map(|text| Remark::LostWrites(text)));
+    let others = of_standby.chain(of_primaries).chain(remarks(view)).map(Remark::notice);
     let mut all: Vec<_> = failing.take(NOTICES_MAX / 2).chain(others).collect();
     let more = all.len().saturating_sub(NOTICES_MAX);
     all.truncate(NOTICES_MAX);
@@ -105,4 +114,22 @@ fn remarks(view: &ProjectView) -> Vec<Remark<'_>> {
     }
     all.extend(progress.waiting.iter().map(|(service, what)| Remark::Waiting { service, what }));
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_and_lost_writes_have_notices() {
+        for (is_ready, tone) in [(true, Tone::Good), (false, Tone::Bad)] {
+            let overview = ProjectOverview {
+                standby: Some(StandbyLine { is_ready, ..StandbyLine::default() }),
+                lost_writes: vec!["lost".to_owned()],
+                ..ProjectOverview::default()
+            };
+            let tones: Vec<_> = of_project(&overview).iter().map(|notice| notice.tone).collect();
+            assert_eq!(tones, [tone, Tone::Warn]);
+        }
+    }
 }

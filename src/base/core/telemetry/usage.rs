@@ -31,10 +31,16 @@ pub enum UseGauge {
     HostDisk,
     /// The damage that a server has found in its data.
     DataDamage,
+    /// How far the standby of a project is behind.
+    StandbyLag,
+    /// Whether it is ready.
+    StandbyReady,
+    /// The bytes that were sent to it.
+    StandbySent,
 }
 
 /// The gauges, in the order of [`UseGauge`].
-pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
+pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 14] = [
     (
         UseGauge::ServiceContainers,
         text(
@@ -143,6 +149,36 @@ pub(super) const USE_GAUGES: [(UseGauge, MetricDescription); 11] = [
             &["host", "file", "state"],
             "findings",
             "corruption found in this server's data, by state: healing, healed (in the last 24 hours), waiting (for other servers), disagreement (between servers)",
+        ),
+    ),
+    (
+        UseGauge::StandbyLag,
+        text(
+            "portolan_standby_lag_seconds",
+            "consul.standby.lag_seconds",
+            &["project"],
+            "seconds",
+            "how far a project's standby is behind",
+        ),
+    ),
+    (
+        UseGauge::StandbyReady,
+        text(
+            "portolan_standby_ready",
+            "consul.standby.ready",
+            &["project"],
+            "",
+            "1 while the standby is recent and can take over",
+        ),
+    ),
+    (
+        UseGauge::StandbySent,
+        text(
+            "portolan_standby_sent_bytes",
+            "consul.standby.sent_bytes",
+            &["project"],
+            "bytes",
+            "snapshots sent since the active host's agent started",
         ),
     ),
 ];

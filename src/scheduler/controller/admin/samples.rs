@@ -1,29 +1,34 @@
 //! Reads what hosts and containers use.
 
-use std::collections::BTreeMap;
-
-use fleet_types::Sample;
+use fleet_types::State;
 use fleet_types::api::UseView;
 
 use super::error::AdminError;
 use super::handle::Admin;
-use crate::sample_feed::decode;
+use crate::sample_feed::{decode, lags};
 
 impl Admin {
-    /// The latest sample of each host. One that is older than a few intervals is missing.
+    /// Replaces the samples and the lags in a state. Without a leader it gets none, because most problems show without them.
+    pub(crate) async fn read_samples(&self, state: &mut State) {
+        let answer = self.client.posts(0).await;
+        state.samples.clear();
+        state.lags.clear();
+
+        for post in answer.map(|answer| answer.posts).unwrap_or_default() {
+            let Some((measurement, _)) = decode(&post) else { continue };
+            state.lags.insert(post.host.clone(), lags(&post));
+            if let Ok(sample) = measurement {
+                state.samples.insert(post.host, sample);
+            }
+        }
+    }
+
+    /// The latest samples with the reasons for what is missing, and only with the projects that are `wanted`. One that is
+    /// older than a few intervals is missing.
     ///
     /// # Errors
     ///
     /// If no leader answers.
-    pub async fn samples(&self) -> Result<BTreeMap<String, Sample>, AdminError> {
-        Ok(self.usage(|_| true).await?.samples)
-    }
-
-    /// The latest samples with the reasons for what is missing, and only with the projects that are `wanted`.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::samples`].
     pub async fn usage(&self, wanted: impl Fn(&str) -> bool) -> Result<UseView, AdminError> {
         let mut view = UseView::default();
         for post in self.client.posts(0).await?.posts {

@@ -47,10 +47,9 @@ impl Admin {
     pub async fn alerts(&self) -> Result<AlertsView> {
         let (all, ledger) =
             (webhooks(&self.client).list().await?, ledgers(&self.client).get("").await?);
-        Ok(AlertsView {
-            webhooks: all.iter().map(|(name, stored)| view(name, &stored.value)).collect(),
-            alerts: ledger.map(|stored| stored.value.open).unwrap_or_default(),
-        })
+        let views = all.iter().map(|(name, stored)| view(name, &stored.value));
+        let open = ledger.map(|stored| stored.value.open).unwrap_or_default();
+        Ok(AlertsView::new(views.collect(), open))
     }
 
     /// Carries out a command, and returns the webhooks that it concerns. After a test, they have its

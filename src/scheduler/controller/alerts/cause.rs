@@ -3,6 +3,7 @@
 use std::fmt;
 
 use fleet_types::Problem;
+use fleet_types::standby::{Failover, moment};
 use units::size;
 
 use super::records::Kind;
@@ -44,6 +45,10 @@ pub(super) enum Cause<'a> {
         project: &'a str,
         service: &'a str,
         container: &'a str,
+    },
+    FailedOver {
+        project: &'a str,
+        failover: &'a Failover,
     },
     OutOfMemory {
         container: &'a str,
@@ -102,6 +107,12 @@ impl fmt::Display for Cause<'_> {
             Self::PrimaryChanged { project, service, container } => {
                 write!(f, "{container} is the new primary of {service} of {project}")
             }
+            Self::FailedOver { project, failover: Failover { from, to, as_of_ms, .. } } => write!(
+                f,
+                "{project} has failed over from {from} to {to}, with its data of {}; later writes become old data \
+                 when {from} returns",
+                moment(*as_of_ms)
+            ),
             Self::ServiceUnplaced { service } => write!(f, "{service} has no place"),
             Self::TooFewCopies { project, service, working, wanted, why } => {
                 write!(f, "{service} of {project} has {working} of {wanted} replicas: {why}")

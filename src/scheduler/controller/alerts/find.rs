@@ -35,7 +35,7 @@ use fleet_types::{Problem, Standing, State};
 
 use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
-use super::{keyspaces, services};
+use super::{keyspaces, services, standbys};
 use crate::ingress;
 
 /// How long a problem that is certain waits for others, with which it shares a message.
@@ -74,6 +74,8 @@ pub(super) struct Facts<'a> {
     pub datacenters: &'a [Datacenter],
     /// Whether all servers know the alert for a site.
     pub reports_sites: bool,
+    /// Whether they know those for standbys.
+    pub reports_standbys: bool,
     /// Seconds since 1970.
     pub now: u64,
 }
@@ -147,6 +149,9 @@ pub(super) fn find(facts: Facts<'_>, open: &[Alert]) -> Findings {
     damage(facts.damage, &mut search);
     keyspaces::search(facts.server_nodes, &mut search);
     services::search(facts.state, facts.now, &mut search);
+    if facts.reports_standbys {
+        standbys::search(facts.state, facts.now, &mut search);
+    }
     if facts.reports_sites {
         for (name, problem) in ingress::outages(facts.state, facts.now) {
             let subject = Subject { name, ..Subject::of(Kind::SiteUnreachable) };

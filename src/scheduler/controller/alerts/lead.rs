@@ -153,7 +153,7 @@ impl<'a> Term<'a> {
         let (stored, servers) =
             (ledgers(&admin.client).get("").await?, admin.client.health().await?);
         if self.sampled.is_none_or(|at| at.elapsed() >= SAMPLING) {
-            self.state.samples = admin.samples().await.unwrap_or_default();
+            admin.read_samples(&mut self.state).await;
             self.sampled = Some(time::now());
         }
         self.state.servers = (admin.servers)();
@@ -176,6 +176,7 @@ impl<'a> Term<'a> {
             server_nodes,
             datacenters,
             reports_sites: admin.client.supports(Feature::EntryFailover),
+            reports_standbys: admin.client.supports(Feature::Standby),
             now,
         };
         let step = self.timing.advance(&ledger, &find(facts, &ledger.open), (time::now(), now));

@@ -34,6 +34,7 @@ mod records;
 mod run;
 mod send;
 mod services;
+mod standbys;
 #[cfg(test)]
 mod tests;
 mod timing;

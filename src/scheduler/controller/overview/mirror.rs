@@ -119,7 +119,14 @@ impl Mirror {
 
         // The plans take long, so they get a state of their own, and one request has its turn at a time.
         let turn = Arc::clone(&self.forecasting).lock_owned().await;
-        let (state, only) = (self.admin.state().await?, host.clone());
+        let mut state = self.admin.state().await?;
+        if !state.standbys.is_empty() {
+            self.admin.read_samples(&mut state).await;
+            // The forecast needs only the lags. The plans must not follow the load of this moment.
+            state.samples.clear();
+        }
+
+        let only = host.clone();
         let work = move || {
             let _turn = turn;
             crate::forecast(state, &voters, only.as_deref())
@@ -198,7 +205,7 @@ impl Kept {
         loop {
             // Samples also become outdated while none arrive.
             let _ = timeout(SAMPLE_INTERVAL, feed.arrived()).await;
-            feed.take(&mut self.records.lock().await.0.samples);
+            feed.take(&mut self.records.lock().await.0);
             self.is_ready.send_modify(|parts| parts.1 = true);
         }
     }

@@ -9,6 +9,7 @@ use fleet_types::overview::{
     Finding, FleetOverview, Focus, HostLine, HostOverview, Listing, PAGE_ROWS, ProjectLine,
     ProjectOverview, Row, Tally,
 };
+use fleet_types::standby::{StandbyLine, lost_writes};
 use fleet_types::{
     ContainerUse, Instance, Phase, Problem, Report, Resources, Standing, State, Trouble, Wanted,
 };
@@ -137,7 +138,9 @@ pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
         Some((service.clone(), problem.to_string()))
     };
     let primary_problems = services.keys().filter_map(problem).collect();
-    Some(ProjectOverview { view, services, primary_problems, listing })
+    let standby = StandbyLine::of(state, &focus.project);
+    let lost_writes = lost_writes(state, &focus.project).iter().map(Problem::to_string).collect();
+    Some(ProjectOverview { view, services, primary_problems, standby, lost_writes, listing })
 }
 
 fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Focus) -> Listing {

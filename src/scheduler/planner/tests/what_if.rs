@@ -26,8 +26,7 @@ fn deployed(service: &Value) -> (Fleet, String) {
 
 #[test]
 fn each_effect_has_the_line_that_prevents_it() {
-    let replicates =
-        "outage: a service that replicates its data, with \"x-per-replica: true\" on its volume";
+    let replicates = "outage: x-standby: {max_loss: 30s}, or a service that replicates its data, with \"x-per-replica: true\" on its volume";
     for (service, expected) in [
         (json!({}), &["pause: deploy: {replicas: 2}"][..]),
         (json!({"replicas": 2}), &[]),

@@ -33,6 +33,7 @@ pub(crate) fn twins(state: &State) -> Vec<Problem> {
             if real.host != *host
                 && state.has_volume(&real.host, volume)
                 && state.has_volume(host, volume)
+                && !is_retiring(state, project, host)
             {
                 problems.push(Problem::VolumeTwin {
                     project: (*project).clone(),
@@ -44,4 +45,12 @@ pub(crate) fn twins(state: &State) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Whether the host may be a former active host of the project. It turns its volumes into old data by itself.
+fn is_retiring(state: &State, project: &str, host: &str) -> bool {
+    state.standby(project).is_some_and(|record| {
+        let mut hosts = record.released.iter().chain(&record.standby).chain(&record.candidate);
+        hosts.any(|machine| machine.name == host)
+    })
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::model::{MemberStatus, ServerHealth};
+use fleet_types::alerts::AlertsView;
+use fleet_types::standby::{Contact, Failover};
 use fleet_types::{Disk, Health, Phase, Role, Sample, State, Version};
 use planner::testing::{Fleet, shop};
 use serde_json::json;
@@ -20,6 +22,7 @@ struct Watch {
     damage: base::model::DataFindings,
     nodes: Vec<std::sync::Arc<base::model::Node>>,
     open: Vec<Alert>,
+    has_old_servers: bool,
     now: u64,
 }
 
@@ -35,6 +38,7 @@ impl Watch {
             server_nodes: &self.nodes,
             datacenters: &[],
             reports_sites: true,
+            reports_standbys: !self.has_old_servers,
             now: self.now,
         };
         let found = find(facts, &self.open);
@@ -320,5 +324,59 @@ fn a_site_whose_copies_have_all_exited_is_unreachable_unless_it_was_stopped() {
 
     fleet.up(&services);
     fleet.change(&serde_json::from_value(json!({"stop": ["web"]})).unwrap());
+    assert_eq!(watch.look(&fleet.state), "");
+}
+
+#[test]
+fn the_alert_of_a_standby_lasts_until_it_is_ready() {
+    let (mut fleet, mut watch) = (Fleet::new(3), Watch::default());
+    fleet.up_with_ready_standby(None);
+    assert_eq!(watch.look(&fleet.state), "");
+
+    fleet.standby_report("h1").is_late = true;
+    assert_eq!(watch.look(&fleet.state), "standby_late  120s");
+    assert_eq!(Watch { has_old_servers: true, ..Watch::default() }.look(&fleet.state), "");
+
+    fleet.standby_report("h2").error = Some("its disk is full".to_owned());
+    assert_eq!(watch.look(&fleet.state), "standby_failed  30s, standby_late  2s");
+
+    fleet.standby_report("h1").is_late = false;
+    fleet.standby_report("h2").error = None;
+    assert_eq!(watch.look(&fleet.state), "");
+
+    // A first snapshot gets more time than a standby that nothing replaces.
+    let former = fleet.state.standbys.get_mut("p").unwrap().standby.take();
+    assert_eq!(watch.look(&fleet.state), "standby_missing  120s");
+    fleet.state.standbys.get_mut("p").unwrap().candidate = former;
+    assert_eq!(watch.look(&fleet.state), "standby_missing  1800s");
+}
+
+#[test]
+fn a_standby_asks_for_a_command_only_if_it_does_not_take_over() {
+    for (max_loss_ms, asks) in [(None, true), (Some(30_000), false)] {
+        let mut fleet = Fleet::new(3);
+        fleet.up_with_ready_standby(max_loss_ms);
+        fleet.state.live.remove("h1");
+        fleet.standby_report("h2").contact = Contact::Missed;
+        let found = Watch::default().look(&fleet.state);
+        assert_eq!(found.contains("failover_needed  15s"), asks, "{found}");
+    }
+}
+
+#[test]
+fn the_alert_of_a_failover_to_a_standby_has_the_time_of_the_snapshot() {
+    let (mut fleet, mut watch) = (Fleet::new(3), Watch { now: 100, ..Watch::default() });
+    fleet.up_with_ready_standby(None);
+    let failover = Failover { from: "h3".into(), at: 99, as_of_ms: 5000, ..Failover::default() };
+    fleet.state.standbys.get_mut("p").unwrap().failover = Some(failover);
+    assert_eq!(watch.look(&fleet.state), "failed_over h399 2s");
+    assert!(watch.open[0].text.contains("1970-01-01 00:00:05 UTC"), "{:?}", watch.open);
+
+    // An older command line decodes only `alerts`.
+    let view = AlertsView::new(Vec::new(), watch.open.clone());
+    assert_eq!(view.alerts, []);
+    assert_eq!(view.merged().alerts, watch.open);
+
+    watch.now += 600;
     assert_eq!(watch.look(&fleet.state), "");
 }
