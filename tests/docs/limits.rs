@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use fleet_types::limits as fleet;
+use fleet_types::standby::Rule;
 use portolan::limits as store;
 
 pub(super) fn table() -> String {
@@ -64,6 +65,8 @@ fn timeouts() -> Vec<(&'static str, String)> {
             "Time before a host that can't reach the cluster stops its singletons",
             time(fleet::SINGLETON_PATIENCE),
         ),
+        ("Shortest `every` of `x-standby`", time(Rule::EVERY_MIN)),
+        ("Longest `every`, `after` or `max_loss`", time(Rule::TIME_MAX)),
     ]
 }
 
