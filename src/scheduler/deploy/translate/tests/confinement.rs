@@ -11,7 +11,7 @@ use super::folder::{Folder, on_laptop};
 use crate::translate::project::Context;
 
 /// Nothing below these keys reaches a server.
-const NOT_SENT: &str = "build credential_spec develop env_file extends models provider x-standby";
+const NOT_SENT: &str = "build credential_spec develop env_file extends models provider";
 const SEEDS: u8 = 3;
 
 fn cases() -> impl Iterator<Item = [&'static str; 3]> {
@@ -54,7 +54,9 @@ fn result(deployment: &Deployment) -> String {
 
 #[test]
 fn each_key_of_the_format_has_a_case() {
-    let own = crate::KEYS.iter().map(|(key, _)| format!("services.*.{key}"));
+    // `x-standby` is refused in a service.
+    let own = crate::KEYS.iter().filter(|(key, _)| *key != "x-standby");
+    let own = own.map(|(key, _)| format!("services.*.{key}"));
     let mut paths: Vec<_> = compose::keys().into_iter().map(|key| key.path).chain(own).collect();
     paths.retain(|path| {
         let path = path.replace("[]", "");

@@ -66,7 +66,7 @@ fn a_mistake_is_refused_with_its_line() {
         ("", "x-Standby: true", 4, "did you mean x-standby?"),
         ("x-standby: true", "", 3, "top level"),
         ("deploy: {x-standby: true}", "", 3, "top level"),
-        ("volumes: ['v:/v']", "volumes: {v: {x-standby: true}}", 4, "top level"),
+        ("volumes: ['db:/v']", "volumes: {db: {x-standby: true}}", 4, "top level"),
     ] {
         let error = standby_rule(&folder.load(keys, rest)).unwrap_err().to_string();
         let has_line = error.contains(&format!("compose.yaml:{line}"));
