@@ -16,8 +16,8 @@ pub(super) struct Mirror {
     pub state: State,
     /// The projects whose plans may have changed.
     pub dirty: BTreeSet<String>,
-    /// Since when each host is not up, with the version that its record had then.
-    down_since: BTreeMap<String, (Instant, Option<u64>)>,
+    /// Since when each host is not up, with the version that its record had then, and whether it had a lease.
+    down_since: BTreeMap<String, (Instant, (Option<u64>, bool))>,
 }
 
 impl Mirror {
@@ -70,7 +70,8 @@ impl Mirror {
             Standing::Down | Standing::Lost => true,
         };
         // A host writes its record with each lease, so another version means that it was back meanwhile.
-        let version = self.state.host_versions.get(&host).copied();
+        // A host whose Engine has failed still has a lease, and fences nothing. So the end of that lease counts too.
+        let version = (self.state.host_versions.get(&host).copied(), self.state.live.contains(&host));
         if !is_down {
             self.down_since.remove(&host);
         } else if self.down_since.get(&host).is_none_or(|(_, seen)| *seen != version) {

@@ -23,7 +23,7 @@ use fleet_types::volumes::is_volume_name;
 use crate::files::present;
 
 /// The folder that a reboot empties.
-pub(super) const RUN: &str = "/run/portolan/standby";
+pub(super) const RUN: &str = "/run/portolan-standby";
 pub(super) const VOLUMES: &str = "volumes";
 pub(super) const PATHS: &str = "paths";
 pub(super) const ANONYMOUS: &str = "anonymous";
