@@ -8,10 +8,10 @@ use base::model::{
     Answer, Consistency, Feature, Index, Query, ReadOptions, SCHEDULER_PREFIX, Unavailable,
 };
 use base::time;
-use client::{Batch, Client, Raw, Record as _, Stored};
+use client::{Batch, Client, Raw, Record, Stored};
 use fleet_types::api::{
     Accepted, Action, Change, Decision, Deployment, FleetView, HostChange, HostView, Manner,
-    ProjectView,
+    ProjectView, Relocation,
 };
 use fleet_types::confinement::ambiguous_volume;
 use fleet_types::ingress::{CLAIMS, dns_changes};
@@ -19,7 +19,7 @@ use fleet_types::labels::{HOST_INGRESS_ADDRESS, HOST_LOGIN};
 use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use fleet_types::standby::Standby;
 use fleet_types::volumes::ConversionPlan;
-use fleet_types::{DataHome, HostSettings, Options, Project, Service, State, Summary, keys};
+use fleet_types::{HostSettings, Options, Project, Service, State, Summary, keys};
 use futures::future::BoxFuture;
 use overlay::Directory;
 use planner::commands::{
@@ -272,19 +272,11 @@ impl Admin {
         for _ in 0..ATTEMPTS_MAX {
             let Snapshot { records, mut state } =
                 self.admit(name, change, manner, sender.is_confined).await?;
-            if let (Change::Home(host), None, Some(home)) =
-                (change, state.projects.get(name), state.data_homes.get(name))
-            {
-                if state.standby(name).is_some() {
-                    return refuse(format!(
-                        "project {name} has a standby; run \"compose up\" first"
-                    ));
+            if moves_only_data(&state, name, change) {
+                match self.move_data((&state, &records), name, change, is_dry_run).await? {
+                    Some(accepted) => return Ok(accepted),
+                    None => continue,
                 }
-                let home = move_data_home(&state, home, host)?;
-                if is_dry_run || self.write_data_home(name, &home, &records).await? {
-                    return Ok(Accepted::default());
-                }
-                continue;
             }
             let conversions = self.assume_converted(&mut state, name, change, manner)?;
             let blob_of = |project: &str, id: &str| {
@@ -295,13 +287,7 @@ impl Admin {
                 let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
                 let given = Given { first, now, blob: &blob };
                 let changed = apply(&state, name, change, &given)?;
-                let moves = matches!(change, Change::Home(_));
-                let mut moved = changed.project.clone();
-                if let Change::Home(host) = change {
-                    moved.home.clone_from(host);
-                }
-                let after = (name, &moved);
-                let relocation = moves.then(|| relocation(&state, after, &given)).transpose()?;
+                let relocation = relocation_of(&state, (name, &changed.project), change, &given)?;
                 (changed, relocation)
             };
             if let Some(relocation) = &mut relocation {
@@ -350,6 +336,31 @@ impl Admin {
             }
         }
         refuse(format!("others change project {name} at the same time; try again"))
+    }
+
+    /// Gives the data of a project that is not deployed another host. Returns `None` if the store has changed meanwhile.
+    async fn move_data(
+        &self,
+        (state, records): (&State, &BTreeMap<String, Stored<Raw>>),
+        name: &str,
+        change: &Change,
+        is_dry_run: bool,
+    ) -> Result<Option<Accepted>> {
+        if let (Change::Home(host), None, Some(home)) =
+            (change, state.standby(name), state.data_homes.get(name))
+        {
+            let home = move_data_home(state, home, host)?;
+            let is_done = is_dry_run || self.write_alone(keys::HOME, name, &home, records).await?;
+            return Ok(is_done.then(Accepted::default));
+        }
+
+        let Commanded { record, warnings } =
+            planner::standby::apply(state, (name, &Project::default()), change, &|_| None)?;
+        let is_done = match record.filter(|_| !is_dry_run) {
+            Some(record) => self.write_alone(keys::STANDBY, name, &record, records).await?,
+            None => true,
+        };
+        Ok(is_done.then(|| Accepted { warnings, ..Accepted::default() }))
     }
 
     /// What a command that has made `changed` means for the project's standby.
@@ -485,15 +496,16 @@ impl Admin {
         Ok(())
     }
 
-    /// Stores the home host of a project that is not deployed. Returns whether the store was still as it was read.
-    async fn write_data_home(
+    /// Stores a record of a project that is not deployed. Returns whether the store was still as it was read.
+    async fn write_alone(
         &self,
+        prefix: &str,
         name: &str,
-        home: &DataHome,
+        record: &(impl Record + Sync),
         read: &BTreeMap<String, Stored<Raw>>,
     ) -> Result<bool> {
-        let (all, key) = (store::records::<Raw>(&self.client, ""), format!("{}{name}", keys::HOME));
-        let record = Raw(home.encode(read.get(&key).map(|stored| &stored.value.0)));
+        let (all, key) = (store::records::<Raw>(&self.client, ""), format!("{prefix}{name}"));
+        let record = Raw(record.encode(read.get(&key).map(|stored| &stored.value.0)));
         let is_absent = all.expect(&format!("{}{name}", keys::PROJECT), None);
         let save = all.save(&key, read.get(&key), &record);
         Ok(self.client.transact([is_absent, save]).await?.is_applied())
@@ -660,6 +672,29 @@ fn is_for(project: &str, key: &str) -> bool {
     let is_of_containers =
         [keys::ASSIGN, keys::STATUS, keys::JOURNAL].iter().any(|kind| key.starts_with(kind));
     !is_of_containers || key.rsplit_once('/').is_some_and(|(_, name)| name == project)
+}
+
+/// Whether a change concerns the data that has outlasted `down`.
+fn moves_only_data(state: &State, name: &str, change: &Change) -> bool {
+    let has_standby = state.standby(name).is_some();
+    let is_move = match change {
+        Change::Home(_) => has_standby || state.data_homes.contains_key(name),
+        Change::Failover { .. } => has_standby,
+        _ => false,
+    };
+    is_move && !state.projects.contains_key(name)
+}
+
+/// What has to be copied if a change gives a project another home host.
+fn relocation_of(
+    state: &State,
+    (name, project): (&str, &Project),
+    change: &Change,
+    given: &Given<'_>,
+) -> Result<Option<Relocation>> {
+    let Change::Home(host) = change else { return Ok(None) };
+    let moved = Project { home: host.clone(), ..project.clone() };
+    Ok(Some(relocation(state, (name, &moved), given)?))
 }
 
 /// What DNS needs if a change gives a project another home host.

@@ -122,7 +122,7 @@ impl HostAgent {
         // The lease and the fence go on while the last snapshots are sent.
         let leave = async {
             shutdown.wait().await;
-            standby.leave().await;
+            standby.leave(async { runtime.containers().await.is_ok() }).await;
         };
         let mut has_lease = false;
         tokio::select! {

@@ -92,7 +92,7 @@ impl Worker {
     }
 
     /// Sends a last snapshot and the goodbye, when the agent stops.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn leave(&self, has_engine: bool) {
         self.change(|state| state.is_leaving = true);
         let is_reachable = self.read(|state| {
             state.receiver(Seat::Standby).is_some()
@@ -105,7 +105,7 @@ impl Worker {
         // The check comes first, so that the snapshot has all writes if the data is idle.
         let mut goodbye = Goodbye::InUse;
         let last_snapshot = async {
-            if !self.storage.is_in_use(&self.dataset).await {
+            if !has_engine && self.close_if_idle().await {
                 goodbye = Goodbye::Idle;
             }
             let demand = self.change(State::demand_snapshot);
@@ -115,6 +115,16 @@ impl Worker {
 
         self.change(|state| state.goodbye = Some(goodbye));
         drop(timeout(GOODBYE_MAX, self.until(|state| state.has_said_goodbye)).await);
+    }
+
+    /// Returns whether nothing uses the data, and nothing can begin to while no agent would fence it.
+    async fn close_if_idle(&self) -> bool {
+        if self.storage.is_in_use(&self.dataset).await {
+            return false;
+        }
+        self.change(|state| state.is_shutting_down = true);
+        self.until(State::is_closed).await;
+        true
     }
 
     async fn connect(

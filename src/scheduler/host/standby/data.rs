@@ -200,7 +200,10 @@ impl Worker {
         if record.has_ended {
             self.storage.discard_copies(&self.dataset).await?;
         }
-        let kept = record.base.filter(|base| base.epoch == live);
+        // A released host deletes its snapshots too. Until there is a new standby, the only other copy may be lost already.
+        let may_be_last =
+            record.standby.is_none() && self.read(State::role) == Some(Role::Released);
+        let kept = record.base.filter(|base| base.epoch == live && !may_be_last);
         self.storage.retire(&self.dataset, kept).await?;
         Ok(self.refresh().await?)
     }

@@ -122,6 +122,8 @@ pub(super) struct State {
     /// The snapshots that each receiver may need as a parent.
     pub pins: BTreeMap<String, BTreeSet<SnapshotId>>,
     pub is_leaving: bool,
+    /// Whether the data closes for the rest of this agent's run, because the machine shuts down.
+    pub is_shutting_down: bool,
     pub goodbye: Option<Goodbye>,
     pub has_said_goodbye: bool,
 
@@ -160,6 +162,7 @@ impl State {
             confirmed: BTreeMap::new(),
             pins: BTreeMap::new(),
             is_leaving: false,
+            is_shutting_down: false,
             goodbye: None,
             has_said_goodbye: false,
             monitor: None,
@@ -312,7 +315,7 @@ impl State {
     }
 
     pub(super) fn must_close(&self) -> bool {
-        if self.fenced_at.is_some() || self.is_closing {
+        if self.fenced_at.is_some() || self.is_closing || self.is_shutting_down {
             return true;
         }
         let (Some(record), Some(role)) = (&self.record, self.role()) else { return false };

@@ -20,7 +20,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::problems::{Backoff, Seat};
 use super::state::{Hold, State};
@@ -32,6 +32,8 @@ use crate::store;
 const GREETINGS_MAX: usize = 64;
 /// How often a host looks whether all servers know `x-standby` by now.
 const FEATURE_PAUSE: Duration = Duration::from_secs(1);
+/// How long an agent that stops waits for the Engine. At a shutdown, its socket may take a request and never answer.
+const ENGINE_ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The longest pause before the storage is asked again for its open datasets.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -159,9 +161,16 @@ impl Supervisor {
     }
 
     /// Sends the last snapshots and the goodbyes. [`Self::run`] has to go on meanwhile.
-    pub(crate) async fn leave(&self) {
+    ///
+    /// While the Engine answers, only the agent stops. The data then stays open, because closing it would stop the project.
+    pub(crate) async fn leave(&self, engine_answers: impl Future<Output = bool>) {
         let workers: Vec<_> = self.workers.lock().values().cloned().collect();
-        join_all(workers.iter().map(|worker| worker.leave())).await;
+        if workers.is_empty() {
+            return;
+        }
+
+        let has_engine = timeout(ENGINE_ANSWER_MAX, engine_answers).await.unwrap_or(false);
+        join_all(workers.iter().map(|worker| worker.leave(has_engine))).await;
     }
 
     pub(crate) async fn run(&self) -> Infallible {

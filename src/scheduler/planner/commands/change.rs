@@ -59,23 +59,7 @@ pub fn apply(
     let owned = || {
         state.volumes.iter().filter(|(_, record)| record.project == name).map(|(volume, _)| volume)
     };
-    let owns_volumes = owned().next().is_some();
-    let mut project = match (state.projects.get(name), change) {
-        (Some(project), _) => project.clone(),
-        (None, Change::Up(_)) => given.first.clone(),
-        // The volumes outlive a project, and `down -v` still deletes them.
-        (None, Change::Down { volumes: true, .. })
-            if owns_volumes || state.standby(name).is_some() =>
-        {
-            given.first.clone()
-        }
-        (None, _) => return Err(Refusal::NotFound(format!("there is no project {name}"))),
-    };
-    if project.is_ending && !matches!(change, Change::Down { .. }) {
-        return refuse(format!(
-            "project {name} is being removed; \"compose down\" shows what that waits for"
-        ));
-    }
+    let mut project = subject(state, name, change, given)?;
     project.revision += 1;
     project.expectation = None;
     // Services that are stopped or gone would meet the expectation of a failed deployment without working.
@@ -136,6 +120,34 @@ pub fn apply(
         project.begin_deployment(Expectation::of(change));
     }
     Ok(Changed { project, blobs, kept_modes })
+}
+
+/// The record that a change begins with, unless the project can't take that change now.
+fn subject(
+    state: &State,
+    name: &str,
+    change: &Change,
+    given: &Given<'_>,
+) -> Result<Project, Refusal> {
+    let owns_volumes = state.volumes.values().any(|record| record.project == name);
+    let project = match (state.projects.get(name), change) {
+        (Some(project), _) => project.clone(),
+        (None, Change::Up(_)) => given.first.clone(),
+        // The volumes outlive a project, and `down -v` still deletes them.
+        (None, Change::Down { volumes: true, .. })
+            if owns_volumes || state.standby(name).is_some() =>
+        {
+            given.first.clone()
+        }
+        (None, _) => return Err(Refusal::NotFound(format!("there is no project {name}"))),
+    };
+    // `down -v` may wait for a failover, because it needs a host with the data.
+    if project.is_ending && !matches!(change, Change::Down { .. } | Change::Failover { .. }) {
+        return refuse(format!(
+            "project {name} is being removed; \"compose down\" shows what that waits for"
+        ));
+    }
+    Ok(project)
 }
 
 /// Whether the history gets a version. `run` sends its dependencies too, and may come after `scale`.

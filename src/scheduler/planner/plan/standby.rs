@@ -128,6 +128,11 @@ fn explain_move(view: &PlanningView<'_>, record: &Standby, draft: &mut Draft<'_>
     let why = delay.map_or_else(|| Awaited::StandbyMove.to_string(), |delay| delay.to_string());
     let plan = &mut draft.plan;
 
+    // Without a drain no container is stuck, and the command would never learn why it waits.
+    if is_stuck && record.wanted.is_some() {
+        plan.progress.stuck.insert(view.name.to_owned(), why.clone());
+    }
+
     // All that needs the home host follows the data.
     for (name, service) in &view.project.services {
         if !record.is_user(name) && !needs_home(service) {

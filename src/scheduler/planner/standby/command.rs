@@ -59,9 +59,8 @@ pub fn apply(
         }
         (Change::Home(_), Some(record)) if record.conversion.is_some() => return Err(busy(name)),
         (Change::Down { .. }, Some(record)) => forget_failure(record),
-        (Change::Rollback(_) | Change::Remove { .. }, Some(record)) => {
-            command.finder.fill(record)?
-        }
+        (Change::Rollback(_), Some(record)) => command.follow_services(record)?,
+        (Change::Remove { .. }, Some(record)) => command.finder.fill(record)?,
         _ => {}
     }
 
@@ -118,10 +117,21 @@ impl Command<'_> {
             }
             // An older command line ignores the key, and `run` doesn't look for it.
             (Some(mut record), None) => {
-                self.finder.fill(&mut record)?;
+                self.follow_services(&mut record)?;
                 Ok(Some(record))
             }
         }
+    }
+
+    /// Follows a change of the services. A new part whose data is on another host would move in empty.
+    fn follow_services(&self, record: &mut Standby) -> Result<(), Refusal> {
+        self.finder.fill(record)?;
+
+        // After a failed first conversion, nothing moves in until `up` has checked it again.
+        if !record.parts.is_empty() || !record.has_conversion_failed {
+            self.existing_parts(record)?;
+        }
+        Ok(())
     }
 
     /// Makes the record of a project whose data has yet to move in.

@@ -51,7 +51,7 @@ pub(super) fn advance(state: &State, name: &str, record: &mut Standby, facts: &F
         ConversionStep::Stopping => {}
         ConversionStep::Copying => match report.and_then(|report| report.copied.as_ref()) {
             Some((id, Ok(()))) if *id == conversion.id => {
-                conversion.step = ConversionStep::Switching
+                conversion.step = ConversionStep::Switching;
             }
             Some((id, Err(why))) if *id == conversion.id => give_up(state, record, why),
             _ => {}

@@ -73,6 +73,9 @@ pub(super) fn promote(record: &mut Standby) {
     record.released.extend(former);
     record.generation += 1;
     record.misfit = None;
+
+    // The user has agreed to the snapshot of another host.
+    record.is_failover_confirmed = false;
 }
 
 /// Keeps the standby host and the candidate as they should be, while the active host is up.

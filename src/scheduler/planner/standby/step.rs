@@ -109,6 +109,7 @@ fn advance(state: &State, name: &str, record: &mut Standby, facts: &Facts) {
     if takeover::adopt_later_epoch(state, name, record) {
         return;
     }
+    takeover::withdraw_confirmation(state, name, record);
 
     if state.standing_of(&record.active) != Standing::Up {
         conversion::follow_lost_host(state, record);

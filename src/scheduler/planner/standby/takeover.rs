@@ -163,6 +163,13 @@ fn take_over(record: &mut Standby, successor: Machine, base: SnapshotId) -> Mach
     std::mem::replace(&mut record.active, successor)
 }
 
+/// A user has confirmed the loss of one outage. An active host that is back takes writes that the question didn't name.
+pub(super) fn withdraw_confirmation(state: &State, name: &str, record: &mut Standby) {
+    let is_back = state.standing_of(&record.active) == Standing::Up
+        || matches!(condition(state, name), Some(Condition::StillRuns { .. }));
+    record.is_failover_confirmed &= !is_back;
+}
+
 /// Fails over if that is safe and allowed.
 pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standby) {
     if record.switch.is_some() {
@@ -179,7 +186,10 @@ pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standb
         return hosts::promote(record);
     }
 
-    if has_no_standby && state.standing_of(&record.active) == Standing::Removed {
+    // A candidate that is down may have the last snapshot, which it would delete once it is released.
+    let report = candidate.and_then(|own| state.standby_report(name, own));
+    let is_all_gone = has_no_standby && !report.is_some_and(|report| report.has_snapshot);
+    if is_all_gone && state.standing_of(&record.active) == Standing::Removed {
         return lose_all(state, record);
     }
 

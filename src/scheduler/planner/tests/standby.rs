@@ -525,3 +525,64 @@ fn a_later_machine_with_the_name_of_the_active_host_starts_nothing() {
     assert_eq!(case.roles(), "h1 h2:   ");
     assert!(matches!(case.condition(), Condition::AwaitsCommand { why: Manual::Removed, .. }));
 }
+
+#[test]
+fn a_confirmation_does_not_count_for_the_next_outage() {
+    let mut case = Case::with(automatic());
+    case.lose("h1", 5, Contact::Missed);
+    case.send(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap();
+    assert!(case.record().is_failover_confirmed);
+
+    case.fleet.state.live.insert("h1".to_owned());
+    case.settle();
+    case.report("h2").armed = None;
+    case.lose("h1", 600, Contact::Gone);
+    assert_eq!(case.record().active.name, "h1");
+}
+
+#[test]
+fn a_candidate_that_is_down_keeps_the_last_snapshot() {
+    let mut case = Case::with(automatic());
+    let record = case.fleet.state.standbys.get_mut("p").unwrap();
+    record.candidate = record.standby.take();
+    case.fleet.state.hosts.get_mut("h1").unwrap().id = "second".to_owned();
+    case.lose("h2", 5, Contact::Gone);
+
+    assert!(case.record().released.is_empty() && !case.record().parts.is_empty());
+}
+
+#[test]
+fn a_command_without_the_key_cannot_add_a_volume_of_another_host() {
+    let mut case = Case::with(automatic());
+    let placed = fleet_types::VolumeHost { host: "h3".to_owned(), ..Default::default() };
+    case.fleet.state.volumes.insert("p_old".to_owned(), placed);
+
+    let mut older = Deployment { knows_standby: false, ..deployment(None) };
+    let volumes = &mut older.services.get_mut("db").unwrap().template.volumes;
+    volumes.insert("p_old".to_owned(), NamedVolume::default());
+    let refusal = case.submit(&up(older)).unwrap_err();
+    assert!(refusal.contains("volume p_old is on h3"), "{refusal}");
+}
+
+#[test]
+fn a_project_that_is_being_removed_can_fail_over() {
+    let mut case = Case::with(Rule::default());
+    case.lose("h1", 600, Contact::Gone);
+    case.send(&Change::Down { volumes: true, only: None }).unwrap();
+    case.send(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap();
+    assert_eq!(case.record().active.name, "h2");
+
+    // The containers of the lost host hold "down" up, and "node rm" asks for the failover first.
+    case.fleet.state.hosts.remove("h1");
+    case.settle();
+    assert!(case.fleet.state.projects.is_empty() && case.fleet.state.standbys.is_empty());
+}
+
+#[test]
+fn a_move_that_a_command_waits_for_says_what_blocks_it() {
+    let mut case = Case::with(automatic());
+    case.report("h2").error = Some("the disk is full".to_owned());
+    case.send(&Change::Home("h2".to_owned())).unwrap();
+
+    assert!(case.fleet.progress().stuck["p"].ends_with("the disk is full"));
+}
