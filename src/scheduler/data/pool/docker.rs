@@ -1,6 +1,9 @@
 //! The Engine's volumes and containers that have to do with a dataset.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use bollard::models::{
@@ -16,6 +19,8 @@ use fleet_types::standby::Standby;
 use super::fault::{Fault, Result};
 use super::gate::bind_options;
 use super::job::Job;
+use super::mounts::Mount;
+use crate::files::present;
 use crate::volumes::Shelf;
 
 pub(super) fn label<'a>(container: &'a ContainerSummary, name: &str) -> Option<&'a str> {
@@ -74,10 +79,28 @@ pub(super) async fn bind_volume(
         ..Default::default()
     };
     // The Engine answers with the existing volume if the name is taken.
-    if !is_bound_to(&shelf.engine.create_volume(request).await?, folder) {
+    let volume = shelf.engine.create_volume(request).await?;
+    if !is_bound_to(&volume, folder) {
         return Err(Fault::failed(format!("there is another volume {name} already")));
     }
+    Ok(sync_options(Path::new(&volume.mountpoint))?)
+}
+
+/// The Engine doesn't sync the options of a volume. If a power cut took them, it would be a plain, empty one.
+fn sync_options(mountpoint: &Path) -> io::Result<()> {
+    let options = mountpoint.with_file_name("opts.json");
+    for path in options.ancestors().take(3) {
+        if let Some(file) = present(File::open(path))? {
+            file.sync_all()?;
+        }
+    }
     Ok(())
+}
+
+fn is_same_folder(one: &Path, other: &Path) -> io::Result<bool> {
+    let (one, other) = (present(fs::metadata(one))?, present(fs::metadata(other))?);
+    let both = one.zip(other);
+    Ok(both.is_some_and(|(one, other)| (one.dev(), one.ino()) == (other.dev(), other.ino())))
 }
 
 /// The labels that a named volume gets when a container first needs it.
@@ -127,6 +150,24 @@ impl Job {
             None => {}
         }
         bind_volume(shelf, name, &folder, labels_of(record, name)).await
+    }
+
+    /// Removes the volumes that the Engine still has mounted on former data, as after its crash. It doesn't mount a volume
+    /// again, so containers would run on old data, or on a deleted subvolume.
+    pub(super) async fn remove_stale_volumes(&self, shelf: &Shelf, live: &Path) -> Result {
+        let mounts = Mount::all()?;
+        for volume in volumes(shelf).await? {
+            let device = volume.options.get("device").map(Path::new);
+            if let Some(place) = device.and_then(|device| device.strip_prefix(self.gate()).ok())
+                && let Some(point) = present(fs::canonicalize(&volume.mountpoint))?
+                && mounts.iter().any(|mount| mount.point == point)
+                && !is_same_folder(&point, &live.join(place))?
+            {
+                self.free_volume(shelf, &volume.name).await?;
+                shelf.remove(&volume.name).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The names of the volumes that lead through the project's gate.

@@ -7,7 +7,9 @@ use std::io;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
-use super::layout::{LIVE, PATHS, names};
+use engines::files::is_hash;
+
+use super::layout::{LIVE, PATHS, VOLUMES, names};
 
 /// A line of `mountinfo`.
 #[derive(Debug)]
@@ -32,8 +34,19 @@ impl Mount {
         is_live.then_some(components.as_path())
     }
 
-    /// Whether this is a bind mount at its own path, which a container sees only because it mounts the whole host.
+    /// Whether this is the Engine's own mount of a volume, at `NAME/_data`.
+    pub(super) fn is_of_volume(&self) -> bool {
+        let name = self.point.parent().and_then(Path::file_name).unwrap_or_default();
+        let is_named = self.root.ends_with(Path::new(VOLUMES).join(name));
+        self.point.ends_with("_data") && (is_named || name.to_str().is_some_and(is_hash))
+    }
+
+    /// Whether this is a mount of the host, which a container sees only because it mounts a folder above it, as monitors do.
     fn is_seen_through_host(&self, place: &Path, all: &[Self]) -> bool {
+        if self.is_of_volume() {
+            let mut above = self.point.ancestors().skip(2).filter(|path| path.parent().is_some());
+            return above.any(|path| all.iter().any(|host| host.point == path));
+        }
         let Ok(path) = place.strip_prefix(PATHS) else { return false };
         all.iter().any(|host| host.point != Path::new("/") && host.point.join(path) == self.point)
     }
@@ -119,6 +132,9 @@ mod tests {
             ("/p.1/live-2/volumes/db", "/data", true),
             ("/@/pool/p.1/live-2/paths/srv/a", "/srv/a", true),
             ("/p.1/live-2/paths/srv/a", "/host/srv/a", false),
+            ("/p.1/live-2/volumes/db", "/host/var/lib/docker/volumes/db/_data", false),
+            ("/p.1/live-2/volumes/db", "/host/site/_data", true),
+            ("/p.1/live-2/volumes/db", "/db/_data", true),
             ("/p.1/old/17/volumes/db", "/data", false),
             ("/p.2/live-2/volumes/db", "/data", false),
         ] {

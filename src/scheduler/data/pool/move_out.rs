@@ -16,7 +16,7 @@ use super::fault::{Fault, Result};
 use super::job::Job;
 use super::layout::{TARGET, names, place_of};
 use super::old_data::{delete_live, keep_live};
-use super::own_path::{create_parents, resolve, vacate};
+use super::own_path::{create_parents, is_placeholder, resolve, vacate};
 use super::{disk, room};
 use crate::files::{beside, remove_all};
 use crate::volumes::Shelf;
@@ -183,6 +183,10 @@ impl Job {
                 if waiting.exists() {
                     vacate(path)?;
                     disk::rename(&waiting, path)?;
+                } else if !path.exists() || is_placeholder(path)? {
+                    // The next attempt copies the data again.
+                    remove_all(&self.notes.join(LEAVING))?;
+                    return Err(Fault::failed(format!("{} was removed", waiting.display())));
                 }
                 Ok(())
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::atomic_file::{AtomicFile, sync_folder_of};
 use base::time;
+use bollard::errors::Error as EngineError;
 use bollard::query_parameters::StopContainerOptions;
 use engines::standby::Dataset;
 use fleet_types::standby::{Part, Rule, Standby};
@@ -22,7 +23,7 @@ use super::fault::{Fault, Result};
 use super::gate::Opened;
 use super::job::Job;
 use super::layout::{Folders, names, parse_dataset, place_of};
-use super::mounts::containers_with;
+use super::mounts::{Mount, containers_with};
 use super::own_path::resolve;
 use super::programs::run;
 use crate::files::{beside, remove_all};
@@ -42,9 +43,22 @@ pub(super) fn open_dataset(folders: &Folders, project: &str) -> Option<Dataset> 
     parse_dataset(live.parent()?.file_name()?.to_str()?).filter(|open| open.project == project)
 }
 
+/// The datasets that are open, and those whose `close` is unfinished. The list of parts lasts through both.
 pub(super) fn open_datasets(folders: &Folders) -> io::Result<Vec<Dataset>> {
-    let projects = names(&folders.run.join("open"))?;
-    Ok(projects.iter().filter_map(|project| open_dataset(folders, project)).collect())
+    let mut all = Vec::new();
+    for project in names(&folders.run.join("parts"))? {
+        // A temporary file has no gate.
+        if folders.gate(&project).is_symlink()
+            && let Ok(Some(Opened { id, .. })) = disk::read_json(&folders.open_parts(&project))
+        {
+            all.push(Dataset { project, id });
+        }
+    }
+
+    for project in names(&folders.run.join("open"))? {
+        all.extend(open_dataset(folders, &project).filter(|open| !all.contains(open)));
+    }
+    Ok(all)
 }
 
 /// Returns whether the link has changed.
@@ -88,6 +102,7 @@ impl Job {
             return Ok(());
         }
         let shelf = Shelf::connect()?;
+        self.remove_stale_volumes(&shelf, &live).await?;
         for part in &record.parts {
             self.open_part(&shelf, record, part, &live).await.map_err(|fault| fault.about(part))?;
         }
@@ -154,8 +169,24 @@ impl Job {
         }
         self.unmount_paths().await?;
         stopped?;
+        self.unmount_abandoned_volumes().await?;
         if was_open && !self.is_open() {
             remove_all(&self.folders().open_parts(project))?;
+        }
+        Ok(())
+    }
+
+    /// Unmounts the volumes that a stopped Engine has left mounted. It would find them at its next start, and restart
+    /// containers on them without passing the gate.
+    async fn unmount_abandoned_volumes(&self) -> Result {
+        let mut mounts = Mount::all()?;
+        mounts.retain(|mount| mount.place_in(&self.name).is_some() && mount.is_of_volume());
+        // An Engine that runs would not notice, and would give the next container the empty folder below.
+        if mounts.is_empty() || !is_engine_stopped().await {
+            return Ok(());
+        }
+        for mount in mounts.iter().rev() {
+            run("umount --lazy", &[&mount.point]).await?;
         }
         Ok(())
     }
@@ -219,5 +250,39 @@ async fn stop(shelf: &Shelf, id: &str) {
     let options = StopContainerOptions { t: grace, ..Default::default() };
     if let Err(error) = shelf.engine.stop_container(id, Some(options)).await {
         tracing::debug!(id, %error, "the Engine has not stopped a container");
+    }
+}
+
+/// Whether nothing listens at the Engine's socket. An Engine that hangs or is starting is not stopped.
+async fn is_engine_stopped() -> bool {
+    let Ok(shelf) = Shelf::connect() else { return true };
+    match timeout(ANSWER_MAX, shelf.engine.ping()).await {
+        Ok(Ok(_) | Err(EngineError::DockerResponseServerError { .. })) | Err(_) => false,
+        Ok(Err(_)) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dataset_is_listed_until_its_close_is_finished() {
+        let folder = tempfile::tempdir().unwrap();
+        let folders =
+            Folders { files: folder.path().join("files"), run: folder.path().join("run") };
+        let expected = [Dataset { project: "shop".to_owned(), id: 7 }];
+        let (link, parts) = (folders.open_link("shop"), folders.open_parts("shop"));
+        set_link(&folders.gate("shop"), &link).unwrap();
+        disk::write_json(&parts, &Opened { id: 7, ..Opened::default() }).unwrap();
+        set_link(&link, Path::new("/pool/shop.0000000000000007/live-1")).unwrap();
+        fs::write(beside(&parts, "new"), "{").unwrap();
+        assert_eq!(open_datasets(&folders).unwrap(), expected);
+
+        fs::remove_file(link).unwrap();
+        assert_eq!(open_datasets(&folders).unwrap(), expected);
+
+        fs::remove_file(parts).unwrap();
+        assert_eq!(open_datasets(&folders).unwrap(), []);
     }
 }

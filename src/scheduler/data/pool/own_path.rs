@@ -133,7 +133,7 @@ impl Job {
     }
 }
 
-fn is_placeholder(path: &Path) -> io::Result<bool> {
+pub(super) fn is_placeholder(path: &Path) -> io::Result<bool> {
     let found = present(fs::symlink_metadata(path))?;
     let is_locked = found.is_some_and(|found| found.permissions().mode().trailing_zeros() >= 9);
     Ok(is_locked && !disk::has_content(path)?)

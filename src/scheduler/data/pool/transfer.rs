@@ -75,7 +75,15 @@ impl Job {
         };
         let errors = message(child.stderr.take());
         let ((), errors) = tokio::try_join!(pump, async { Ok(errors.await) })?;
-        check(SEND, child.wait().await?, &errors)
+        match check(SEND, child.wait().await?, &errors) {
+            // A kernel that can't compare two snapshots would fail with this parent for ever.
+            Err(Fault(StorageError::Failed(why)))
+                if parent.is_some() && why.contains("send ioctl failed") =>
+            {
+                Err(Fault(StorageError::Mismatch(why)))
+            }
+            other => other,
+        }
     }
 
     pub(super) async fn receive(
@@ -165,7 +173,7 @@ impl Arrival {
 
         // An earlier attempt may have succeeded without its sender learning that.
         let place = self.home.snapshot(snapshot);
-        if !place.exists() {
+        if !place.join(DATA).exists() {
             disk::rename(&self.staging, &place)?;
         }
         Ok(())
