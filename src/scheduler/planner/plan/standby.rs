@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use fleet_types::api::Action;
-use fleet_types::standby::{Condition, Standby, condition};
+use fleet_types::standby::{Condition, ConversionStep, Standby, condition};
 use fleet_types::{Goal, Standing, State, Wanted};
 
 use super::draft::Draft;
@@ -94,6 +94,18 @@ pub(super) fn explain(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     if record.has_conversion_failed && !project.is_ending {
         progress.errors.extend(record.failure.clone());
     }
+
+    // The last step of a conversion is repeated for ever, so a command must learn why it fails.
+    let is_switching =
+        record.conversion.as_ref().is_some_and(|own| own.step == ConversionStep::Switching);
+    let report = state.standby_report(view.name, &record.active);
+    if (is_switching || record.has_ended)
+        && let Some(error) = report.and_then(|report| report.error.as_ref())
+    {
+        let host = &record.active.name;
+        progress.errors.insert(format!("{host} keeps trying to finish the conversion: {error}"));
+    }
+
     if record.has_ended {
         // The next `up` may begin a new standby, whose record replaces this one.
         let waits = record.released.iter().any(|host| state.standing_of(host) == Standing::Up);

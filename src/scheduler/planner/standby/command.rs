@@ -150,7 +150,10 @@ impl Command<'_> {
             ));
         }
         let Some(host) = state.hosts.get(home).filter(|_| !state.has_lost_home(project)) else {
-            return refuse(format!("x-standby needs a Docker Engine on the home host {home}"));
+            return refuse(format!(
+                "x-standby needs a Docker Engine on the home host {home}; \"portolan compose home HOST\" chooses \
+                 another host"
+            ));
         };
         if let Err(why) = hosts::support(host) {
             return refuse(format!("the home host {home} can't keep data with x-standby: {why}"));

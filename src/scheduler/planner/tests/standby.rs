@@ -586,3 +586,24 @@ fn a_move_that_a_command_waits_for_says_what_blocks_it() {
 
     assert!(case.fleet.progress().stuck["p"].ends_with("the disk is full"));
 }
+
+#[test]
+fn no_command_fails_over_from_a_host_that_has_only_lost_its_engine() {
+    let mut case = Case::with(Rule::default());
+    case.fleet.state.hosts.get_mut("h1").unwrap().problem = Some("no Engine".to_owned());
+    case.report("h2").contact = Contact::Gone;
+
+    assert_eq!(case.condition(), Condition::StillRuns { host: "h1".to_owned() });
+}
+
+#[test]
+fn a_command_learns_why_the_last_step_of_a_conversion_keeps_failing() {
+    let mut case = Case::with(automatic());
+    case.submit(&converting(None)).unwrap();
+    let record = case.fleet.state.standbys.get_mut("p").unwrap();
+    record.conversion.as_mut().unwrap().step = ConversionStep::Switching;
+    case.report("h1").error = Some("a container uses the volume".to_owned());
+    case.fleet.settle();
+
+    assert!(case.fleet.progress().errors.first().unwrap().ends_with("a container uses the volume"));
+}
