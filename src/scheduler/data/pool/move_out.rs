@@ -61,7 +61,6 @@ impl Leaving {
                     let path = resolve(Path::new(path)).map_err(|fault| fault.about(part))?;
                     leaving.copies.insert(place, Destination::Path(path));
                 }
-                _ if conversion.direction == Direction::Purge => {}
                 Part::Volume(name) => {
                     leaving.copies.insert(place, Destination::Volume(name.clone()));
                 }
@@ -140,6 +139,11 @@ impl Job {
         let home = self.home().await?;
         let epoch = home.as_ref().map(super::layout::Home::live_epoch).transpose()?.flatten();
         let shelf = Shelf::connect()?;
+
+        // A pool on a disk that is not mounted looks like none. The copies may then be all that is left of the data.
+        if home.is_none() && self.leaving()?.is_some() {
+            return Err(Fault::failed("the pool is missing; mount the disk that has it".to_owned()));
+        }
 
         // The writable data goes last, so without it all copies have their place.
         if let Some((home, epoch)) = home.as_ref().zip(epoch) {
@@ -253,5 +257,20 @@ impl Job {
     pub(super) async fn discard_copies(&self) -> Result {
         self.discard_leaving().await?;
         self.discard_incoming().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_purge_copies_out_the_volume_that_it_has_to_keep() {
+        let parts = [Part::Volume("undeclared".to_owned())].into();
+        let conversion = Conversion { direction: Direction::Purge, parts, ..Conversion::default() };
+
+        let leaving = Leaving::plan(Path::new("/live"), &conversion).unwrap();
+        let copy = leaving.copies.get(Path::new("volumes/undeclared"));
+        assert!(matches!(copy, Some(Destination::Volume(name)) if name == "undeclared"));
     }
 }
