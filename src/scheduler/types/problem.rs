@@ -261,7 +261,7 @@ impl fmt::Display for Problem {
                 write!(
                     f,
                     "a failover of {project} has lost the writes after {snapshot}. {host} keeps them as old data: \
-                     {}{more}. \"portolan volume export\" reads such a volume, and \"portolan volume rm\" deletes it",
+                     {}{more}. \"portolan volume backup\" exports such a volume, and \"portolan volume rm\" deletes it",
                     volumes.join(", ")
                 )
             }

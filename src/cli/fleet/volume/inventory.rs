@@ -148,7 +148,8 @@ impl Rm {
         // A volume that the agent can't inspect, as one on a file server, has no standby.
         if client.host(&host).inspect(name, false).await.is_ok_and(|found| found.has_standby) {
             bail!(
-                "{name} is among the data of a project with x-standby; \"portolan compose down -v\" deletes all of its volumes"
+                "{name} is among the data of a project with x-standby. To delete it, first end the standby: remove \
+                 the key, and run \"portolan compose up -d --convert\""
             );
         }
 

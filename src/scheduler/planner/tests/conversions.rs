@@ -2,6 +2,7 @@
 
 use fleet_types::Wanted;
 use fleet_types::api::Change;
+use fleet_types::standby::Rule;
 use fleet_types::volumes::{ConversionPlan, Step, VolumeChange};
 use serde_json::{Value, json};
 
@@ -97,6 +98,16 @@ fn an_older_volume_with_the_new_name_is_never_taken_for_the_data() {
 
     fleet.change(&Change::Down { volumes: false, only: None });
     assert!(plan(&fleet, &single()).unwrap_err().contains("either may be newer"));
+}
+
+#[test]
+fn the_conversion_for_a_standby_allows_a_new_volume() {
+    let Change::Up(mut deployment) = Fleet::deployment(&single()) else { unreachable!() };
+    let mut fleet = Fleet::new(3);
+    assert!(assume_converted(&mut fleet.state, "p", &deployment).is_err());
+
+    deployment.standby = Some(Rule::default());
+    assert!(assume_converted(&mut fleet.state, "p", &deployment).unwrap().is_empty());
 }
 
 #[test]

@@ -63,6 +63,7 @@ fn status_names_lost_writes_until_they_are_deleted() {
     let warning = Summary::of(&fleet.state).warnings.concat();
     let expected = "after 1970-01-01 00:01:01 UTC. h3 keeps them as old data: data.old-1.";
     assert!(warning.contains(expected), "{warning}");
+    assert!(warning.contains("\"portolan volume backup\""), "{warning}");
 }
 
 #[test]

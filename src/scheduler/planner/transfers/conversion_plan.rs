@@ -50,7 +50,10 @@ pub fn assume_converted(
         plans.push(ConversionPlan { services, conversion, transfer });
     }
 
+    // With a standby, the flag is meant for that, and a volume may well be new.
+    let has_standby = deployment.standby.is_some() || state.standby(project).is_some();
     if plans.is_empty()
+        && !has_standby
         && let Some(volume) = new_volume
     {
         return refuse(format!(

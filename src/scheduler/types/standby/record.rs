@@ -150,7 +150,7 @@ pub enum Direction {
     In,
     /// It becomes plain data again, and the standby ends.
     Out,
-    /// The same for `down -v`, which keeps only the bind mounts.
+    /// The same for `down -v`, which keeps only the bind mounts, and the volumes that the files no longer declare.
     Purge,
 }
 
