@@ -118,7 +118,7 @@ impl Report {
 }
 
 fn standby_sentence(line: &StandbyLine) -> String {
-    format!("{} runs on {}; {}.", line.project, line.active_host, line.text)
+    format!("{} has its data on {}; {}.", line.project, line.active_host, line.text)
 }
 
 fn standby_json(line: &StandbyLine) -> Value {
