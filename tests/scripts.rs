@@ -10,8 +10,8 @@ use crate::harness::{has_programs, program, setting, skip};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The files of `tests/hosts` that are no scenario: tools, shared functions and benchmarks.
-const NOT_SCENARIOS: [&str; 13] = [
+/// The files of `tests/hosts` that are no scenario: tools, shared functions, benchmarks, and what only `tests/long` runs.
+const NOT_SCENARIOS: [&str; 17] = [
     "common",
     "debian",
     "dry-run",
@@ -25,6 +25,10 @@ const NOT_SCENARIOS: [&str; 13] = [
     "compose",
     "scale",
     "speed",
+    "standby-machine",
+    "standby-speed",
+    "standby-fleet",
+    "standby-faults",
 ];
 
 /// The scripts that only the module `before_release` runs.
