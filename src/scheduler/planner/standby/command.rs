@@ -95,6 +95,24 @@ fn busy(name: &str) -> Refusal {
     ))
 }
 
+/// The record of a standby without data, in the place of `last`.
+fn first_record(last: Option<&Standby>, id: u64, active: Machine) -> Standby {
+    let Some(last) = last.filter(|last| !last.released.is_empty()) else {
+        return Standby { id, epoch: 1, generation: 1, active, ..Standby::default() };
+    };
+
+    // A host that is away may have writes that a failover has lost. It finds them only by the last id, and makes them old
+    // data because the epoch is a later one.
+    Standby {
+        id: last.id,
+        epoch: last.epoch + 1,
+        generation: last.generation + 1,
+        released: last.released.iter().filter(|host| **host != active).cloned().collect(),
+        active,
+        ..Standby::default()
+    }
+}
+
 fn forget_failure(record: &mut Standby) {
     record.failure = None;
     record.has_conversion_failed = false;
@@ -161,12 +179,9 @@ impl Command<'_> {
 
         // After a failed attempt on the same machine, the same id lets it tidy up.
         let active = Machine { name: home.clone(), id: host.id.clone() };
-        let mut record = earlier.filter(|own| own.active == active).unwrap_or_else(|| Standby {
-            id: (mix(project.revision, &format!("standby {}", project.salt)) >> 11).max(1),
-            epoch: 1,
-            generation: 1,
-            active,
-            ..Standby::default()
+        let mut record = earlier.filter(|own| own.active == active).unwrap_or_else(|| {
+            let id = (mix(project.revision, &format!("standby {}", project.salt)) >> 11).max(1);
+            first_record(state.standbys.get(name), id, active)
         });
         record.rule = rule.clone();
         forget_failure(&mut record);
