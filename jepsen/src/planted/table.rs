@@ -401,6 +401,27 @@ pub const BUGS: &[Bug] = &[
         symptom: "the database goes on with the volume that led at the time of the snapshot",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B55",
+        description: "an active host that reaches neither a quorum nor its standby host goes on serving",
+        files: "src/scheduler/host/standby/fence.rs",
+        symptom: "clients reach two hosts",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B56",
+        description: "a standby that falls behind stays armed for an automatic failover",
+        files: "src/scheduler/host/standby/fence.rs",
+        symptom: "a failover loses more than max_loss",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B57",
+        description: "a planned move sends no last snapshot",
+        files: "src/scheduler/host/standby/data.rs",
+        symptom: "a planned move loses acknowledged writes",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

@@ -68,9 +68,10 @@ fn living_hosts_keep_their_containers_when_many_fall_silent() {
     assert!(outcome.contains(r#""wrong":[]"#) && outcome.contains("slow_steps"), "{outcome}");
 }
 
+/// In seed 810, a standby ends and another begins while the host with the lost writes is away.
 #[test]
 fn a_standby_keeps_its_promises_under_faults() {
-    let outcomes = [50, 70, 90].map(run_seed);
+    let outcomes = [50, 130, 810].map(run_seed);
     for outcome in &outcomes {
         assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
     }

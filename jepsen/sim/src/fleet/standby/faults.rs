@@ -250,9 +250,16 @@ impl<'a> Faults<'a> {
         }
 
         node.stop_agent(&mut process, rng.random()).await;
+        let stopped = time::now();
         let longest = (self.after / 3).saturating_sub(Duration::from_secs(2));
         sleep(longest.mul_f64(f64::min(rng.random_range(0.0..2.0), 1.0))).await;
         node.start(&mut process);
+
+        // The new agent has a third of `after` to reach the store or the standby host, and its containers a second to stop.
+        if node.link.is_cut() {
+            let end = time::now() + self.after / 3 + Duration::from_secs(2);
+            self.site.history.lock().restarts.push((node.name.clone(), stopped..=end));
+        }
     }
 
     async fn stop_agent(&self, node: &Node, outage: Duration, rng: &mut StdRng) {

@@ -5,9 +5,11 @@
 //! - **A container finds every earlier write**, unless a failover from that write's host has announced its loss. So a planned
 //!   move and a conversion lose nothing, and no container starts on empty or stale data.
 //! - **Without a confirmation, a failover loses only the last `max_loss`** of the time in which the old host has served.
+//!   An agent that restarts while its host is cut off stops the project late, and that time is lost too.
 //! - **A lost write never comes back, and is among the old data of its host.**
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fleet_types::standby::{Failover, Part};
@@ -31,6 +33,8 @@ pub(super) struct History {
     pub failovers: Vec<Failover>,
     /// The hosts whose loss the operator has confirmed.
     pub confirmed: BTreeSet<String>,
+    /// The restarts of agents on hosts that were cut off, each until the new agent must have stopped the project.
+    pub restarts: Vec<(String, RangeInclusive<Instant>)>,
 }
 
 pub(super) struct Oracle<'a> {
@@ -146,7 +150,12 @@ impl Oracle<'_> {
             own.host == write.host && wall_clock::reading(own.started).as_secs() <= failover.at
         });
         let last_served = served.filter_map(|own| Some(own.ended?.0)).max().unwrap_or(write.at);
-        let is_recent = self.max_loss.is_some_and(|most| write.at + most >= last_served);
+        let mut restarts = self.history.restarts.iter();
+        let restart =
+            restarts.find(|(host, time)| *host == write.host && time.contains(&last_served));
+        let last_guarded = restart.map_or(last_served, |(_, time)| *time.start());
+
+        let is_recent = self.max_loss.is_some_and(|most| write.at + most >= last_guarded);
         (!is_recent).then_some("has lost more than max_loss: it lacks the")
     }
 
