@@ -82,9 +82,15 @@ impl Home {
         self.0.join("snapshots").join(snapshot_name(id))
     }
 
+    /// The complete snapshots. `btrfs subvolume delete` leaves the folder of a snapshot behind, which must not count.
     pub(super) fn snapshots(&self) -> io::Result<BTreeSet<SnapshotId>> {
-        let all = names(&self.0.join("snapshots"))?;
-        Ok(all.iter().filter_map(|name| parse_snapshot(name)).collect())
+        let mut complete = BTreeSet::new();
+        for id in names(&self.0.join("snapshots"))?.iter().filter_map(|name| parse_snapshot(name)) {
+            if self.snapshot(id).join(DATA).try_exists()? {
+                complete.insert(id);
+            }
+        }
+        Ok(complete)
     }
 
     pub(super) fn staging(&self) -> PathBuf {
@@ -176,6 +182,17 @@ mod tests {
         }
         assert_eq!(place_of(&Part::Path("/srv//a/".to_owned())).unwrap(), Path::new("paths/srv/a"));
         assert!(dataset_name(&Dataset { project: "a/b".to_owned(), id: 1 }).is_err());
+    }
+
+    #[test]
+    fn a_folder_without_its_subvolume_is_no_snapshot() {
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home(folder.path().to_owned());
+        let [kept, deleted] = [1, 2].map(|at_ms| SnapshotId { epoch: 1, at_ms });
+        fs::create_dir_all(home.snapshot(kept).join(DATA)).unwrap();
+        fs::create_dir_all(home.snapshot(deleted)).unwrap();
+
+        assert_eq!(home.snapshots().unwrap(), [kept].into());
     }
 
     #[test]

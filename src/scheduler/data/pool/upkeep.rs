@@ -83,6 +83,12 @@ impl Job {
         let Some(changing) = self.activity.try_lock() else { return Ok(()) };
         let cleared = clear_staging(home).await;
 
+        // Only a folder whose snapshot an administrator has deleted is empty, and all others refuse this.
+        let snapshots = home.0.join("snapshots");
+        for name in names(&snapshots)? {
+            drop(std::fs::remove_dir(snapshots.join(name)));
+        }
+
         // An Engine that hangs must not delay snapshots for long.
         let tidied = tokio::time::timeout(Duration::from_secs(1), self.tidy_old_data(home)).await;
         drop(changing);

@@ -188,7 +188,12 @@ fn host_error(state: &State, project: &str, record: &Standby) -> Option<Conditio
         up.next();
     }
     up.find_map(|host| {
-        let error = state.standby_report(project, host)?.error.clone()?;
+        let report = state.standby_report(project, host)?;
+        let mut error = report.error.clone()?;
+        // This condition hides `Late`, which tells that a failover would need a command.
+        if report.is_late && *host == record.active && record.standby.is_some() {
+            error.push_str(". The standby is late");
+        }
         Some(Condition::HostError { host: host.name.clone(), error })
     })
 }
