@@ -199,7 +199,7 @@ mod tests {
         answers.extend([(200, summary), NO_CONDITIONS, NO_DAMAGE]);
 
         let (code, out, ..) = COMMANDS.run_with(&["status"], &answers);
-        assert!(code == 0 && out.contains("\np runs on h1; it is on h2.\n"), "{out}");
+        assert!(code == 0 && out.contains("\np has its data on h1; it is on h2.\n"), "{out}");
         let (_, out, ..) = COMMANDS.run_with(&["status", "--json"], &answers);
         let report: serde_json::Value = serde_json::from_str(&out).unwrap();
         assert_eq!(report["Standbys"][0]["BehindMilliseconds"], 7);

@@ -95,8 +95,7 @@ pub(super) fn start_host(
     core: &Core,
     (overlay, tunnels): (Option<Overlay>, &Tunnels),
     stores: StorePorts,
-    tasks: &Tasks,
-    host_tasks: &Tasks,
+    (tasks, host_tasks): (&Tasks, &Tasks),
 ) {
     let (name, id) = (local.config.node_name.clone(), local.id.to_string());
     // Both folders are in memory.

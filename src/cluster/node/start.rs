@@ -256,8 +256,7 @@ fn register_containers(
             core,
             (networking.overlay.clone(), tunnels),
             stores,
-            &api_tasks,
-            &host_tasks,
+            (&api_tasks, &host_tasks),
         );
         let (options, shutdown) = (options::docker(local), core.tasks.shutdown());
         core.tasks.spawn(docker::follow_engine(agent, options, networking, shutdown));

@@ -103,6 +103,13 @@ impl StandbyMove {
             let why = match step {
                 Step::Done => return Ok(record.active.name.clone()),
                 Step::Failed(why) => why,
+                // The record keeps the wish, so the move must not come as a surprise later.
+                Step::Problem(why) if since.elapsed() > PROBLEM_MAX && record.wanted.is_some() => {
+                    let (project, host) = (&self.project, &record.active.name);
+                    format!(
+                        "{why}. It moves as soon as it can; \"portolan compose -p {project} home {host}\" cancels that"
+                    )
+                }
                 Step::Problem(why) if since.elapsed() > PROBLEM_MAX => why,
                 Step::Waits(what) if since.elapsed() > wait_max => {
                     format!("it still waits for {what}")

@@ -271,7 +271,9 @@ async fn client_agent_with_server(program: &Path, settings: &[&str]) -> (Agent, 
 impl Side {
     async fn start(target: Target, program: PathBuf, settings: &[&str]) -> Self {
         let (agent, server) = match target {
-            Target::Server => (Agent::dev_of(program, &[settings, &[AGENT_ID]].concat()).await, None),
+            Target::Server => {
+                (Agent::dev_of(program, &[settings, &[AGENT_ID]].concat()).await, None)
+            }
             Target::Agent => {
                 let (agent, server) = client_agent_with_server(&program, settings).await;
                 (agent, Some(server))

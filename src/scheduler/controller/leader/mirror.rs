@@ -71,7 +71,8 @@ impl Mirror {
         };
         // A host writes its record with each lease, so another version means that it was back meanwhile.
         // A host whose Engine has failed still has a lease, and fences nothing. So the end of that lease counts too.
-        let version = (self.state.host_versions.get(&host).copied(), self.state.live.contains(&host));
+        let version =
+            (self.state.host_versions.get(&host).copied(), self.state.live.contains(&host));
         if !is_down {
             self.down_since.remove(&host);
         } else if self.down_since.get(&host).is_none_or(|(_, seen)| *seen != version) {

@@ -142,7 +142,9 @@ impl Job {
 
         // A pool on a disk that is not mounted looks like none. The copies may then be all that is left of the data.
         if home.is_none() && self.leaving()?.is_some() {
-            return Err(Fault::failed("the pool is missing; mount the disk that has it".to_owned()));
+            return Err(Fault::failed(
+                "the pool is missing; mount the disk that has it".to_owned(),
+            ));
         }
 
         // The writable data goes last, so without it all copies have their place.

@@ -161,7 +161,7 @@ impl Worker {
         loop {
             let heartbeat = self.read(|state| state.heartbeat(target.seat));
             let sent = time::now();
-            wire::send(&mut stream, &Heartbeat { at_ms: time::wall_millis(), ..heartbeat }).await?;
+            wire::send(&mut stream, &heartbeat).await?;
             let ack: Ack = wire::receive(&mut stream, ACK_MAX).await?;
             self.change(|state| note_ack(state, target, (&heartbeat, sent), ack));
             backoff.reset();

@@ -26,8 +26,7 @@ pub(super) struct Facts {
     disarmed: u64,
     is_unattended: bool,
     has_shut_down: bool,
-    /// These two are brought up to date only while the active host is silent, so that no heartbeat costs a write.
-    pub heard_at_ms: u64,
+    /// This is brought up to date only while the active host is silent, so that no heartbeat costs a write.
     pub newest: Option<(SnapshotId, u64)>,
 }
 
@@ -43,7 +42,6 @@ pub(super) struct Monitor {
     pub facts: Facts,
     /// The last heartbeat, or else the start of this monitor.
     heard: Instant,
-    heard_at_ms: u64,
     newest: Option<(SnapshotId, u64)>,
     /// The last probe that was answered since then.
     answered: Option<Instant>,
@@ -59,7 +57,6 @@ impl Monitor {
         let facts = saved.unwrap_or(Facts { epoch, ..Facts::default() });
         Self {
             heard: now,
-            heard_at_ms: facts.heard_at_ms,
             newest: facts.newest,
             answered: None,
             answers: 0,
@@ -72,7 +69,6 @@ impl Monitor {
     /// `generation` is that of this host's record. Another one may have other times, so it isn't adopted.
     pub(super) fn note_heartbeat(&mut self, heartbeat: &Heartbeat, generation: u64, now: Instant) {
         self.heard = now;
-        self.heard_at_ms = heartbeat.at_ms;
         self.answered = None;
         self.answers = 0;
         self.is_answering = false;
@@ -109,7 +105,6 @@ impl Monitor {
             self.facts.is_unattended |=
                 self.answers >= ANSWERS_TO_LATCH && !self.facts.has_shut_down;
         }
-        self.facts.heard_at_ms = self.heard_at_ms;
         self.facts.newest = self.newest;
     }
 
@@ -131,10 +126,6 @@ impl Monitor {
     pub(super) fn as_of_ms(&self, snapshot: SnapshotId) -> u64 {
         let known = self.newest.filter(|(newest, _)| *newest == snapshot);
         known.map_or(snapshot.at_ms, |(_, as_of_ms)| as_of_ms)
-    }
-
-    pub(super) fn heard_at_ms(&self) -> u64 {
-        self.heard_at_ms
     }
 
     /// Must be called before a report with this contact is sent to the store.

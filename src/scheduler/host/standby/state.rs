@@ -423,7 +423,6 @@ impl State {
             is_to_standby,
             armed: if is_to_standby { armed } else { None },
             disarmed: self.fence.number() - u64::from(self.fence.armed().is_some()),
-            at_ms: 0,
             goodbye: self.goodbye,
         }
     }
@@ -499,7 +498,6 @@ impl State {
         report.contact = monitor.contact(record.rule.after(), now);
         if report.contact != Contact::Heard {
             report.newest = newest.map(|snapshot| (snapshot, monitor.as_of_ms(snapshot)));
-            report.heard_at_ms = monitor.heard_at_ms();
         }
     }
 }

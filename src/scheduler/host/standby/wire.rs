@@ -68,7 +68,6 @@ pub(super) struct Heartbeat {
     pub armed: Option<u64>,
     /// This arm number and all lower ones are void.
     pub disarmed: u64,
-    pub at_ms: u64,
     pub goodbye: Option<Goodbye>,
 }
 

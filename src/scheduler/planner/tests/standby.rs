@@ -15,6 +15,8 @@ use crate::commands::{self, Given};
 use crate::standby::{self, Facts};
 use crate::testing::{Fleet, on};
 
+type Edit<T> = fn(&mut T);
+
 /// A fleet with the project `p`.
 struct Case {
     fleet: Fleet,
@@ -260,7 +262,7 @@ fn after_a_failed_conversion_the_services_run_on_their_plain_data() {
 
 #[test]
 fn what_a_standby_cannot_keep_is_refused_with_the_reason() {
-    let cases: [(fn(&mut Deployment), &str); 9] = [
+    let cases: [(Edit<Deployment>, &str); 9] = [
         (|own| volume(own).is_external = true, "it is external"),
         (|own| volume(own).driver = "nas".to_owned(), "x-shared"),
         (|own| drop(volume(own).options.insert("size".into(), "1G".into())), "driver_opts"),
@@ -385,7 +387,7 @@ fn a_failover_waits_for_the_leader_and_for_the_standby_host() {
 
 #[test]
 fn otherwise_only_a_confirmed_command_fails_over() {
-    let cases: [(Rule, fn(&mut Case), Manual); 6] = [
+    let cases: [(Rule, Edit<Case>, Manual); 6] = [
         (Rule::default(), |_| {}, Manual::NoMaxLoss),
         (automatic(), |case| case.report("h2").armed = None, Manual::TooFarBehind),
         (automatic(), |case| case.report("h1").disarmed = 5, Manual::TooFarBehind),

@@ -67,15 +67,13 @@ pub enum Manual {
 pub struct DataLoss {
     /// The time up to which the standby has all writes, in milliseconds since 1970; 0 until its host has reported that.
     pub as_of_ms: u64,
-    /// When the standby host has last heard the active one; 0 if that is unknown.
-    pub heard_at_ms: u64,
 }
 
 impl DataLoss {
     /// What the host with this report would lose.
     pub fn of(report: &StandbyReport) -> Self {
         let as_of_ms = report.newest.map_or(0, |(_, as_of_ms)| as_of_ms);
-        Self { as_of_ms, heard_at_ms: report.heard_at_ms }
+        Self { as_of_ms }
     }
 }
 
@@ -85,13 +83,7 @@ impl fmt::Display for DataLoss {
             return f.write_str("the writes after the last snapshot");
         }
 
-        write!(f, "the writes after {}", moment(self.as_of_ms))?;
-        match self.heard_at_ms.checked_sub(self.as_of_ms) {
-            Some(millis) => {
-                write!(f, ", which was {} s before the last heartbeat", millis.div_ceil(1000))
-            }
-            None => Ok(()),
-        }
+        write!(f, "the writes after {}", moment(self.as_of_ms))
     }
 }
 

@@ -66,8 +66,6 @@ pub struct StandbyReport {
     pub contact: Contact,
     /// While it doesn't: its newest snapshot, and the time up to which that has all writes, in milliseconds since 1970.
     pub newest: Option<(SnapshotId, u64)>,
-    /// While it doesn't: when it last did, in milliseconds since 1970 on the active host's clock. It is 0 if that is unknown.
-    pub heard_at_ms: u64,
 }
 
 /// What a standby host knows of the active host.

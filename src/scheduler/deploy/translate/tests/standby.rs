@@ -104,7 +104,7 @@ fn a_kept_path_is_never_replaced_by_what_this_folder_has() {
     let folder = Folder::new();
     for mount in ["./empty:/d", "./empty:/d:ro", "./conf:/d:ro", "./missing:/d:ro"] {
         for context in [at_home(), on_laptop()] {
-            let path = format!("/srv/app/{}", &mount[2..mount.find(':').unwrap()]);
+            let path = mount.split(':').next().unwrap().replace("./", "/srv/app/");
             let place = Some(Place::Project("/srv/app".into()));
             let context = Context { place, standby_paths: [path.clone()].into(), ..context };
             let translated = folder.translate(&format!("volumes: ['{mount}']"), "", &context);
