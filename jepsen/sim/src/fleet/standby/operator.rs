@@ -128,6 +128,14 @@ impl Operator<'_> {
         self.send(&Change::Up(Box::new(self.file.deployment()))).await
     }
 
+    /// Goes to the host that has the plain data. After `down`, the next `up` makes its own host the home host, and
+    /// `x-standby` refuses a volume that is elsewhere.
+    pub(super) fn follow_data(&mut self) {
+        if let Some(last) = self.site.runs().pop() {
+            self.admin.name = last.host;
+        }
+    }
+
     async fn update(&mut self) -> bool {
         self.file.version += 1;
         self.file.has_uploads |= self.rng.random::<bool>();

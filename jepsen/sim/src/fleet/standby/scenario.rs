@@ -266,11 +266,14 @@ impl<'a> Scenario<'a> {
     }
 
     /// Repeats `up` until the project works. A conversion that a fault has spoilt needs another one.
-    async fn deploy(&self, when: &str) -> Result<(), String> {
+    async fn deploy(&mut self, when: &str) -> Result<(), String> {
         let deadline = time::now() + CONVERGENCE_MAX;
         while time::now() < deadline {
             if self.operator.up().await && self.await_rest(CONVERGENCE_MAX / 5).await {
                 return Ok(());
+            }
+            if self.site.record().is_none() {
+                self.operator.follow_data();
             }
             sleep(PAUSE).await;
         }
