@@ -31,6 +31,8 @@ mod networks;
 pub mod overview;
 mod project_store;
 mod sample_feed;
+#[cfg(test)]
+mod standby_status_tests;
 mod store;
 mod volumes;
 mod what_if;

@@ -11,6 +11,7 @@
 //! creates and removes containers.
 
 pub mod files;
-pub mod pool;
 pub mod saved_logs;
 pub mod volumes;
+
+pub use volumes::pool;

@@ -18,6 +18,8 @@ mod mirror;
 mod outcomes;
 mod run;
 mod spare_images;
+#[cfg(test)]
+mod standby_tests;
 mod standbys;
 mod timers;
 

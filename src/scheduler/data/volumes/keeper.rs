@@ -27,8 +27,8 @@ use super::paths;
 use super::shelf::{INCOMING, Shelf};
 use super::verify::verify;
 use crate::files::FileKeeper;
-use crate::pool::Pool;
 use crate::saved_logs::LogKeeper;
+use crate::volumes::pool::Pool;
 
 /// Maximum number of volumes that are read or written at the same time. Each takes a thread and some MiB.
 const WORKING_MAX: usize = 16;

@@ -10,6 +10,7 @@ mod archive;
 mod backups;
 mod keeper;
 mod paths;
+pub mod pool;
 mod pooled;
 mod refill;
 mod shelf;

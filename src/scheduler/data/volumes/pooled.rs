@@ -1,4 +1,4 @@
-//! Recognizes the volumes and paths whose data is in the [pool](crate::pool), because their project has `x-standby`.
+//! Recognizes the volumes and paths whose data is in the [pool](crate::volumes::pool), because their project has `x-standby`.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use engines::volumes::{Result, VolumeError, on_thread};
 
 use super::archive::measure;
 use super::paths;
-use crate::pool::Pool;
+use crate::volumes::pool::Pool;
 
 /// The folder with the gates of all projects.
 const GATES: &str = "delivered-standby";

@@ -24,7 +24,7 @@ use rustix::io::Errno;
 use super::archive::has_whole_range;
 use super::pooled::{Pooled, closed, make_room};
 use super::refill::Refill;
-use crate::pool::Pool;
+use crate::volumes::pool::Pool;
 
 /// How long the Engine may take. Deleting many files takes minutes.
 const ANSWER_MAX: Duration = Duration::from_mins(10);

@@ -23,7 +23,7 @@
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal` | containers that leave, and the end of a project |
 //! | `volumes` | which services stop while a volume is moved, restored or backed up |
-//! | `standby` | the same for a conversion or a planned move of `x-standby` |
+//! | `standby`, `standby_delay` | the same for a conversion or a planned move of `x-standby` |
 //! | `losses` | when a host counts as gone |
 //! | `dry_run` | all steps of a change, for `--dry-run` |
 
@@ -52,6 +52,7 @@ mod roles;
 mod scaling;
 mod service;
 mod standby;
+mod standby_delay;
 mod start_order;
 mod update;
 mod update_outcome;
@@ -66,7 +67,8 @@ pub use dry_run::dry_run;
 pub(crate) use fit::meets;
 pub use losses::{Slowdown, find_losses};
 pub use planner::plan;
-pub(crate) use standby::{check_standby_host, have_users_stopped, running_task, stopping_time};
+pub(crate) use standby::{check_standby_host, have_users_stopped, stopping_time};
+pub(crate) use standby_delay::{Delay, delay_of_move, has_transfer, wants_move};
 pub(crate) use view::mix;
 pub use volumes::{User, log_transfer, users};
 pub(crate) use volumes::{can_refill, check_host, companions, have_stopped};

@@ -11,12 +11,12 @@ use fleet_types::{Goal, Standing, State, Wanted};
 
 use super::draft::Draft;
 use super::fit::{Loads, has_room, suits};
+use super::standby_delay::{Delay, delay_of_move, wants_move};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
 use super::volumes::vacate;
 use crate::mounts::needs_home;
 use crate::reasons::{Awaited, Cause};
-use crate::standby::{Delay, delay_of_move, wants_move};
 
 /// How long the services may take to stop, in seconds, besides their grace period for requests and that for their end.
 const STOPPING_MAX: u64 = 120;
@@ -200,7 +200,7 @@ pub(crate) fn stopping_time(state: &State, project: &str) -> u64 {
 }
 
 /// A container with data that does one task, such as a migration. A planned move lets it finish.
-pub(crate) fn running_task(state: &State, project: &str, record: &Standby) -> Option<String> {
+pub(super) fn running_task(state: &State, project: &str, record: &Standby) -> Option<String> {
     let view = view_of(state, project)?;
     let tasks = view.project.services.iter().filter(|(name, service)| {
         record.is_user(name)

@@ -6,7 +6,7 @@ use fleet_types::standby::{Conversion, ConversionStep, Direction, Part, Standby}
 use fleet_types::{Standing, State};
 
 use super::step::Facts;
-use crate::plan::{have_users_stopped, stopping_time};
+use crate::plan::{has_transfer, have_users_stopped, stopping_time};
 
 /// `id` and `now` are a random number and the time.
 pub(super) fn begin(
@@ -73,7 +73,7 @@ fn begin_due(state: &State, name: &str, record: &mut Standby, facts: &Facts) -> 
     if !project.is_ending {
         let missing = record.missing_parts();
         // A restore may be writing one of these volumes.
-        let is_due = !missing.is_empty() && !super::takeover::has_transfer(state, name, record);
+        let is_due = !missing.is_empty() && !has_transfer(state, name, record);
         if is_due {
             begin(record, Direction::In, missing, start);
         }

@@ -20,4 +20,3 @@ mod takeover;
 
 pub use command::{Commanded, apply, assume_done};
 pub use step::{Facts, Step, step, waits_for_time};
-pub(crate) use takeover::{Delay, delay_of_move, wants_move};

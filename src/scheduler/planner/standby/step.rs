@@ -99,7 +99,7 @@ pub fn waits_for_time(state: &State, record: &Standby) -> bool {
     let has_move_failed = record.failure.is_some() && !record.has_conversion_failed;
     let awaits_images = record.candidate.is_none()
         && record.misfit.is_none()
-        && takeover::wants_move(state, record);
+        && crate::plan::wants_move(state, record);
 
     is_one_missing || is_stopping || has_move_failed || awaits_images || record.switch.is_some()
 }

@@ -4,79 +4,19 @@ use std::collections::BTreeSet;
 
 use fleet_types::limits::LEASE_TTL;
 use fleet_types::standby::{
-    Condition, Contact, ConversionStep, Direction, Failover, Machine, Part, SnapshotId, Standby,
-    Switch, SwitchStep, condition, report_with_snapshot,
+    Condition, Contact, ConversionStep, Direction, Failover, Machine, SnapshotId, Standby, Switch,
+    SwitchStep, condition, report_with_snapshot,
 };
 use fleet_types::{Standing, State};
 
 use super::hosts;
 use super::step::Facts;
-use crate::plan::{have_users_stopped, running_task, stopping_time};
+use crate::plan::{Delay, delay_of_move, have_users_stopped, stopping_time, wants_move};
 
 /// How long the last snapshot of a planned move may take, in seconds. The services are down meanwhile.
 const FLUSHING_MAX: u64 = 120;
 /// The pause after a planned move has failed, in seconds. Each attempt stops the services.
 const MOVE_PAUSE: u64 = 120;
-
-/// Why a planned move has not begun.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Delay {
-    /// This ends by itself.
-    #[error("the standby, which {0}")]
-    Preparing(Condition),
-    #[error("{0} to get a recent snapshot")]
-    Seeding(String),
-    #[error("{0} to finish")]
-    Task(String),
-    #[error("the backup or the restore of its data")]
-    Transfer,
-    /// This needs a user.
-    #[error("the standby {0}")]
-    Blocked(Condition),
-    #[error("the standby host {0} is drained too, and no other host fits")]
-    AllDrained(String),
-}
-
-/// Whether a drain or a command asks for a planned move.
-pub(crate) fn wants_move(state: &State, record: &Standby) -> bool {
-    !record.parts.is_empty() && (record.wanted.is_some() || state.is_drained(&record.active.name))
-}
-
-/// Whether a backup or a restore has stopped services with data, or is about to.
-pub(super) fn has_transfer(state: &State, name: &str, record: &Standby) -> bool {
-    let is_used = |volume: &String| {
-        let part = Part::Volume(volume.clone());
-        record.parts.contains(&part) || record.users.values().any(|parts| parts.contains(&part))
-    };
-    state.transfers.open().any(|transfer| {
-        transfer.volumes.iter().any(is_used)
-            || record.users.keys().any(|service| transfer.names_service(name, service))
-    })
-}
-
-/// What a planned move waits for; `None` if it can begin.
-pub(crate) fn delay_of_move(state: &State, name: &str, record: &Standby) -> Option<Delay> {
-    let found = condition(state, name)?;
-    let is_blocked = matches!(found, Condition::Failed { .. } | Condition::HostError { .. });
-    if let Some(candidate) = record.candidate.as_ref().filter(|_| !is_blocked) {
-        return Some(Delay::Seeding(candidate.name.clone()));
-    }
-
-    match found {
-        Condition::Ready { host, .. } => match &record.wanted {
-            Some(wanted) if *wanted != host => Some(Delay::Seeding(wanted.clone())),
-            _ if state.is_drained(&host) => Some(Delay::AllDrained(host)),
-            _ if has_transfer(state, name, record) => Some(Delay::Transfer),
-            _ => running_task(state, name, record).map(Delay::Task),
-        },
-        Condition::Converting { .. }
-        | Condition::Moving { .. }
-        | Condition::Seeding { .. }
-        | Condition::Late { .. } => Some(Delay::Preparing(found)),
-        Condition::NoHost { .. } if record.misfit.is_none() => Some(Delay::Preparing(found)),
-        _ => Some(Delay::Blocked(found)),
-    }
-}
 
 /// Begins a planned move if one is wanted, and the services will be down only for seconds.
 pub(super) fn begin_move(state: &State, name: &str, record: &mut Standby, facts: &Facts) {

@@ -24,8 +24,6 @@ mod scaling;
 mod shared_volumes;
 mod slowdown;
 mod snapshots;
-mod standby;
-mod standby_status;
 mod unlike_hosts;
 mod updates;
 mod volumes;

@@ -36,7 +36,7 @@ use super::restore::delete;
 use super::room::Guard;
 use super::{repository, room};
 use crate::files::{present, remove_all};
-use crate::pool::Pool;
+use crate::volumes::pool::Pool;
 
 pub(super) const FOLDER: &str = "backups";
 const RESTIC_FOLDER: &str = "host";

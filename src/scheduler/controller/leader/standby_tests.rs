@@ -1,5 +1,6 @@
 //! `x-standby`, with hosts that do at once what the record asks.
 
+use client::Raw;
 use fleet_types::api::{Change, Deployment};
 use fleet_types::standby::{
     Condition, Contact, ConversionStep, Manual, Part, Rule, SnapshotId, Standby, StandbyReport,
@@ -8,12 +9,11 @@ use fleet_types::standby::{
 use fleet_types::template::NamedVolume;
 use fleet_types::volumes::{Intent, Kind, VolumeChange};
 use fleet_types::{Project, Standing, Wanted};
-use record::Raw;
 use serde_json::json;
 
-use crate::commands::{self, Given};
-use crate::standby::{self, Facts};
-use crate::testing::{Fleet, on};
+use planner::commands::{self, Given};
+use planner::standby::{self, Facts};
+use planner::testing::{Fleet, on};
 
 type Edit<T> = fn(&mut T);
 
@@ -493,7 +493,7 @@ fn no_other_command_takes_a_volume_out_of_the_standby() {
         VolumeChange::Forget("p_data".into()),
     ];
     for change in changes {
-        let refusal = crate::transfers::apply(&case.fleet.state, &change, (1, 1)).err().unwrap();
+        let refusal = planner::transfers::apply(&case.fleet.state, &change, (1, 1)).err().unwrap();
         assert!(refusal.to_string().starts_with("x-standby keeps p_data"), "{refusal}");
     }
 
@@ -508,7 +508,7 @@ fn a_restored_store_does_not_take_the_data_back_to_an_earlier_epoch() {
     let mut case = Case::with(automatic());
     let saved = case.fleet.state.clone();
     case.set_drained("h1");
-    assert!(crate::snapshots::kept(&case.fleet.state, &saved).projects.contains("p"));
+    assert!(planner::snapshots::kept(&case.fleet.state, &saved).projects.contains("p"));
 
     case.fleet.state = saved;
     case.report("h2").live_epoch = Some(2);
