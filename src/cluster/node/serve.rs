@@ -21,9 +21,9 @@ use super::{NodeError, systemd};
 
 /// How long the HTTP API and the DNS server may take to finish their last requests.
 pub(super) const API_STOP_MAX: Duration = Duration::from_secs(3);
-/// How long the task that runs containers may take to stop. It has ten seconds for the last snapshots of projects with a
-/// standby, while gossip, the networks and the store still run.
-const HOST_STOP_MAX: Duration = Duration::from_secs(11);
+/// How long the task that runs containers may take to stop. For projects with a standby, it has ten seconds for the last
+/// snapshots, and then time to fence them if the host is cut off. Gossip, the networks and the store still run meanwhile.
+const HOST_STOP_MAX: Duration = Duration::from_secs(18);
 /// How long all other tasks may take to stop.
 const CORE_STOP_MAX: Duration = Duration::from_secs(5);
 

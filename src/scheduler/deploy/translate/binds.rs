@@ -19,6 +19,7 @@ use fleet_types::template::{Delivery, DeliveryKind, Entry, Original};
 
 use super::draft::{Draft, Result, is_global};
 use super::pack::{PackError, pack};
+use super::standby::standby_rule;
 
 /// Paths that serve as well on any host.
 const EVERYWHERE: [&str; 5] =
@@ -93,6 +94,8 @@ impl Draft<'_> {
         };
         let hint = match stays {
             Stays::Unsendable(why) => Some(why),
+            // A standby has the path too, so the service doesn't depend on the home host.
+            Stays::Written(_) if matches!(standby_rule(self.project), Ok(Some(_))) => None,
             Stays::Written(_)
                 if !mount.read_only && has_content(source) && self.sharer(mount).is_none() =>
             {

@@ -124,6 +124,7 @@ impl HostAgent {
             shutdown.wait().await;
             standby.leave(async { runtime.containers().await.is_ok() }).await;
         };
+        let mut standby_work = Box::pin(standby.run());
         let mut has_lease = false;
         tokio::select! {
             () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => {}
@@ -132,21 +133,34 @@ impl HostAgent {
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
             never = Box::pin(runtime.check_roles()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},
-            never = Box::pin(standby.run()) => match never {},
+            never = &mut standby_work => match never {},
             () = Box::pin(leave) => {}
         }
-        // At a shutdown of the machine, the Engine has stopped first, and no container runs.
+
+        // No standby takes over automatically from a host that is recorded as away.
+        let host = observed.borrow().host.clone().unwrap_or_default();
         let farewell = async {
-            let is_away = runtime.containers().await.is_ok();
-            let host = observed.borrow().host.clone().unwrap_or_default();
-            let host = Host { is_away, ..self.complete(host) };
-            self.client
-                .transact([store::records(&self.client, keys::HOST).set(&self.name, &host)])
-                .await
+            if !has_lease || !self.record_stop(&*runtime, host).await {
+                standby.fence_if_cut_off().await;
+            }
         };
-        if has_lease {
-            drop(timeout(FAREWELL_MAX, farewell).await);
+        tokio::select! {
+            biased;
+            () = Box::pin(farewell) => {}
+            never = standby_work => match never {},
         }
+    }
+
+    /// Tells the store that the agent stops. Returns whether the store knows that the containers keep running.
+    async fn record_stop(&self, runtime: &impl Runtime, host: Host) -> bool {
+        let write = async {
+            // At a shutdown of the machine, the Engine has stopped first, and no container runs.
+            let is_away = runtime.containers().await.is_ok();
+            let host = Host { is_away, ..self.complete(host) };
+            let set = store::records(&self.client, keys::HOST).set(&self.name, &host);
+            self.client.transact([set]).await.is_ok() && is_away
+        };
+        timeout(FAREWELL_MAX, write).await.unwrap_or(false)
     }
 
     fn complete(&self, host: Host) -> Host {

@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use base::time;
-use engines::standby::StorageError;
+use engines::standby::{Probe, StorageError};
 use engines::tunnel::Socket;
 use fleet_types::standby::{Machine, SnapshotId};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
@@ -94,11 +94,9 @@ impl Worker {
     /// Sends a last snapshot and the goodbye, when the agent stops.
     pub(super) async fn leave(&self, has_engine: bool) {
         self.change(|state| state.is_leaving = true);
-        let is_reachable = self.read(|state| {
-            state.receiver(Seat::Standby).is_some()
-                && state.problems.text_of(Source::Link(Seat::Standby)).is_none()
-        });
-        if !is_reachable {
+        if !self.read(State::reaches_standby) {
+            // The note must lose its deadline, which would stop the project at the next start.
+            drop(timeout(GOODBYE_MAX, self.until(|state| !state.is_note_outdated())).await);
             return;
         }
 
@@ -109,12 +107,31 @@ impl Worker {
                 goodbye = Goodbye::Idle;
             }
             let demand = self.change(State::demand_snapshot);
-            self.until(|state| !state.has_data() || state.delivered(demand).is_some()).await;
+            self.until(|state| {
+                !state.has_data() || !state.reaches_standby() || state.delivered(demand).is_some()
+            })
+            .await;
         };
         drop(timeout(LAST_SNAPSHOT_MAX, last_snapshot).await);
 
         self.change(|state| state.goodbye = Some(goodbye));
         drop(timeout(GOODBYE_MAX, self.until(|state| state.has_said_goodbye)).await);
+    }
+
+    /// Stops the project if the standby host would mistake the end of this agent for a power cut, and take over.
+    pub(super) async fn fence_if_cut_off(&self) {
+        let Some(witness) = self.read(State::uninformed_witness) else { return };
+        // A machine that answers this probe can probe this one too, and will see that it still runs.
+        if self.peers.probe(&witness).await == Probe::Answers {
+            return;
+        }
+
+        tracing::warn!(
+            project = self.dataset.project,
+            "stopping the project with the agent, because this host reaches neither a quorum nor its standby host"
+        );
+        self.change(|state| state.is_shutting_down = true);
+        self.until(State::is_closed).await;
     }
 
     /// Returns whether nothing uses the data, and nothing can begin to while no agent would fence it.

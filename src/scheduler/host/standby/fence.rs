@@ -82,6 +82,11 @@ impl Fence {
         matches!(self.arming, Arming::Armed { .. }).then_some(self.number)
     }
 
+    /// Whether the standby host may believe that it is armed.
+    pub(super) fn may_be_armed(&self) -> bool {
+        self.arming != Arming::Off
+    }
+
     pub(super) fn renewed(&self) -> Option<Instant> {
         self.renewed
     }

@@ -56,6 +56,9 @@ pub(super) struct Note {
     pub arm_number: u64,
     /// Whether the agent has had no contact since its start. Otherwise a crash loop would put the fence off for ever.
     pub has_used_grace: bool,
+    /// While the standby host is unreachable and may be armed: when the project has to stop, in milliseconds since 1970.
+    /// Otherwise a crash of the agent would let a failover lose more than `max_loss`.
+    pub stop_at_ms: Option<u64>,
     pub facts: Option<Facts>,
 }
 
@@ -122,7 +125,7 @@ pub(super) struct State {
     /// The snapshots that each receiver may need as a parent.
     pub pins: BTreeMap<String, BTreeSet<SnapshotId>>,
     pub is_leaving: bool,
-    /// Whether the data closes for the rest of this agent's run, because the machine shuts down.
+    /// Whether the data closes for the rest of this agent's run, because the machine shuts down or is cut off.
     pub is_shutting_down: bool,
     pub goodbye: Option<Goodbye>,
     pub has_said_goodbye: bool,
@@ -170,13 +173,20 @@ impl State {
         }
     }
 
-    /// Goes on from what an earlier agent has left.
-    pub(super) fn resume(&mut self, contents: Contents, may_be_open: bool, started: Instant) {
+    /// Goes on from what an earlier agent has left. `started` is this agent's start, on both clocks.
+    pub(super) fn resume(
+        &mut self,
+        contents: Contents,
+        may_be_open: bool,
+        (started, started_ms): (Instant, u64),
+    ) {
         let note: Note = serde_json::from_slice(&contents.note).unwrap_or_default();
         let grace = match &note.terms {
             Some(terms) if !note.has_used_grace => terms.rule.patience(),
             _ => Duration::ZERO,
         };
+        let remaining = note.stop_at_ms.map(|at_ms| at_ms.saturating_sub(started_ms));
+        let grace = remaining.map_or(grace, |millis| grace.min(Duration::from_millis(millis)));
 
         // The store may have answered before the storage.
         let fence = Fence::new(started + grace, note.arm_number);
@@ -382,8 +392,31 @@ impl State {
             terms: self.terms.clone(),
             arm_number: self.fence.number(),
             has_used_grace: needs_fence && !self.fence.has_had_contact(),
+            stop_at_ms: self.stop_at_ms(),
             facts,
         }
+    }
+
+    /// This changes with each snapshot, so it is saved only while none arrives. An agent that stops in good order either
+    /// prevents the automatic failover or stops the project, so it leaves no deadline.
+    fn stop_at_ms(&self) -> Option<u64> {
+        if self.reaches_standby() || self.is_leaving || !self.fence.may_be_armed() {
+            return None;
+        }
+        let writing = self.terms.as_ref()?.rule.max_loss()?.saturating_sub(Rule::FENCE_GRACE);
+        let as_of_ms = self.confirmed_by(Seat::Standby)?.as_of_ms;
+        Some(as_of_ms + u64::try_from(writing.as_millis()).ok()?)
+    }
+
+    pub(super) fn reaches_standby(&self) -> bool {
+        self.receiver(Seat::Standby).is_some()
+            && self.problems.text_of(Source::Link(Seat::Standby)).is_none()
+    }
+
+    /// The host that could take over from the running project, unless it has confirmed this agent's goodbye.
+    pub(super) fn uninformed_witness(&self) -> Option<Machine> {
+        let terms = self.terms.as_ref().filter(|terms| terms.needs_fence())?;
+        terms.witness().filter(|_| !self.is_closed() && !self.has_said_goodbye).cloned()
     }
 
     /// Whether the note has to be saved. A host that has never had a role stores nothing.
@@ -528,9 +561,14 @@ mod tests {
     /// An agent that starts on the active host, with open data.
     fn restarted(has_used_grace: bool, now: Instant) -> State {
         let note = Note { terms: Some(Terms::of(&record())), has_used_grace, ..Note::default() };
-        let note = serde_json::to_vec(&note).unwrap();
+        restarted_with(&note, now, 0)
+    }
+
+    fn restarted_with(note: &Note, now: Instant, wall_ms: u64) -> State {
+        let note = serde_json::to_vec(note).unwrap();
+        let contents = Contents { live_epoch: Some(1), note, ..Contents::default() };
         let mut state = State::new(machine("a"), now);
-        state.resume(Contents { live_epoch: Some(1), note, ..Contents::default() }, true, now);
+        state.resume(contents, true, (now, wall_ms));
         state.advance(now, 0);
         state
     }
@@ -551,6 +589,44 @@ mod tests {
         state.advance(now + PATIENCE, 0);
         assert_eq!((state.must_close(), state.hold()), (true, Some(Hold::Fenced)));
         assert!(restarted(true, now).must_close());
+    }
+
+    /// An active host whose standby has the writes up to second 100 of the wall clock.
+    fn armed(now: Instant) -> State {
+        let mut state = restarted(false, now);
+        let snapshot = SnapshotId::default();
+        let taken = Taken { snapshot, as_of: now, as_of_ms: 100_000, demand: 0 };
+        state.confirmed.insert("s".to_owned(), taken);
+        read(&mut state, record(), now);
+        state
+    }
+
+    #[test]
+    fn a_crash_on_a_host_that_is_cut_off_keeps_the_deadline_of_max_loss() {
+        let now = base::time::now();
+        let mut state = armed(now);
+        state.problems.add(Source::Link(Seat::Standby), &"no route", true, now);
+        for (restart_ms, seconds_left) in [(101_000, 20), (119_000, 10), (500_000, 0)] {
+            let next = restarted_with(&state.note(), now, restart_ms);
+            let deadline = next.fence.deadline(&Terms::of(&record()));
+            assert_eq!(deadline, Some(now + Duration::from_secs(seconds_left)), "{restart_ms}");
+        }
+    }
+
+    #[test]
+    fn a_late_restart_stops_nothing_if_no_failover_was_pending() {
+        let now = base::time::now();
+        for case in ["connected", "stopped in good order", "disarmed"] {
+            let mut state = armed(now);
+            if case != "connected" {
+                state.problems.add(Source::Link(Seat::Standby), &"no route", true, now);
+            }
+            state.is_leaving = case == "stopped in good order";
+            if case == "disarmed" {
+                state.fence.note_disarmed(state.fence.number());
+            }
+            assert!(!restarted_with(&state.note(), now, 500_000).must_close(), "{case}");
+        }
     }
 
     #[test]
@@ -592,7 +668,7 @@ mod tests {
     fn the_standby_is_not_late_right_after_a_planned_move() {
         let now = base::time::now();
         let mut state = State::new(machine("s"), now);
-        state.resume(Contents::default(), false, now);
+        state.resume(Contents::default(), false, (now, 0));
         read(&mut state, record(), now);
 
         let now = now + Duration::from_hours(1);

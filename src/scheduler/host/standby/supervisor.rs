@@ -173,6 +173,12 @@ impl Supervisor {
         join_all(workers.iter().map(|worker| worker.leave(has_engine))).await;
     }
 
+    /// Follows [`Self::leave`] if the store doesn't know that the containers keep running without an agent.
+    pub(crate) async fn fence_if_cut_off(&self) {
+        let workers: Vec<_> = self.workers.lock().values().cloned().collect();
+        join_all(workers.iter().map(|worker| worker.fence_if_cut_off())).await;
+    }
+
     pub(crate) async fn run(&self) -> Infallible {
         let Some(standbys) = &self.standbys else { return pending().await };
         tokio::select! {

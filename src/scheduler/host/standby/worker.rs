@@ -113,7 +113,7 @@ impl Worker {
 
     /// Reads what an earlier agent has left.
     async fn resume(&self) {
-        let started = time::now();
+        let started = (time::now(), time::wall_millis());
         let mut backoff = Backoff::default();
         let contents = loop {
             match self.storage.contents(&self.dataset).await {

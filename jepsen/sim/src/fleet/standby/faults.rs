@@ -1,6 +1,6 @@
 //! The faults of hosts, of their disks and of the links between them. Several last at the same time.
 //!
-//! One fault is outside the promise, and is left out: an agent stays dead while its host is cut off from the standby host,
+//! One fault is outside the promise, and is left out: an agent crashes and stays dead while its host is cut off from the standby host,
 //! before that could probe it. Nothing would stop its containers, and nothing could tell that from a power cut.
 
 use std::collections::BTreeSet;
@@ -20,6 +20,8 @@ use super::site::{Node, Site};
 
 /// How long the standby host gets to probe a host whose agent has stopped.
 const PROBING: Duration = Duration::from_secs(10);
+/// How long an active host may take to notice that its standby host is unreachable, and to save that.
+const NOTICING: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -36,6 +38,8 @@ enum Fault {
     LagAndPower,
     /// A host is isolated, and its agent restarts before it would stop the project.
     IsolationAndRestart,
+    /// A host is isolated, and its agent is stopped in good order before it would stop the project.
+    IsolationAndStop,
     /// No host and no leader reaches the store.
     NoQuorum,
     AgentRestart,
@@ -51,7 +55,7 @@ enum Fault {
     ContainerCrash,
 }
 
-const FAULTS: [(Fault, &str); 18] = [
+const FAULTS: [(Fault, &str); 19] = [
     (Fault::Power, "host_power"),
     (Fault::PowerAtStep, "power_at_step"),
     (Fault::Shutdown, "host_shutdown"),
@@ -60,6 +64,7 @@ const FAULTS: [(Fault, &str); 18] = [
     (Fault::Isolation, "host_isolation"),
     (Fault::LagAndPower, "lag_and_power"),
     (Fault::IsolationAndRestart, "cut_and_crash"),
+    (Fault::IsolationAndStop, "cut_and_stop"),
     (Fault::NoQuorum, "no_quorum"),
     (Fault::AgentRestart, "agent_restart"),
     (Fault::AgentStop, "agent_stop"),
@@ -149,15 +154,18 @@ impl<'a> Faults<'a> {
             Fault::Isolation => self.isolate(node, until),
             Fault::LagAndPower => self.lag_and_power_off(outage, &mut rng).await,
             Fault::IsolationAndRestart => {
+                let is_alone = self.unattended.lock().is_empty();
                 self.isolate(node, until + self.after);
-                sleep(self.after.mul_f64(rng.random_range(0.2..0.34))).await;
-                self.restart_agent(node, &mut rng).await;
+                let pause = self.after.mul_f64(rng.random_range(0.2..0.34));
+                sleep(pause).await;
+                self.restart_agent(node, is_alone && pause > NOTICING, &mut rng).await;
             }
+            Fault::IsolationAndStop => self.isolate_and_stop_agent(node, outage, &mut rng).await,
             Fault::NoQuorum => {
                 self.site.nodes.iter().for_each(|node| node.cut_from_store(until));
                 self.leaders.iter().for_each(|link| link.state.lock().cut_until = Some(until));
             }
-            Fault::AgentRestart => self.restart_agent(node, &mut rng).await,
+            Fault::AgentRestart => self.restart_agent(node, false, &mut rng).await,
             Fault::AgentStop => self.stop_agent(node, outage, &mut rng).await,
             Fault::SlowLink => {
                 let delay = Duration::from_millis(rng.random_range(100..3000));
@@ -243,7 +251,7 @@ impl<'a> Faults<'a> {
     }
 
     /// The agent is back in time to stop the project, and then runs for long enough.
-    async fn restart_agent(&self, node: &Node, rng: &mut StdRng) {
+    async fn restart_agent(&self, node: &Node, has_noticed_cut: bool, rng: &mut StdRng) {
         let Ok(mut process) = node.process.try_lock() else { return };
         if process.stopped_at.is_some_and(|at| at.elapsed() < self.after * 3) {
             return;
@@ -251,15 +259,34 @@ impl<'a> Faults<'a> {
 
         node.stop_agent(&mut process, rng.random()).await;
         let stopped = time::now();
+        let can_save =
+            node.disk.faults().full_until.is_none_or(|until| until + self.after < stopped);
         let longest = (self.after / 3).saturating_sub(Duration::from_secs(2));
         sleep(longest.mul_f64(f64::min(rng.random_range(0.0..2.0), 1.0))).await;
         node.start(&mut process);
 
-        // The new agent has a third of `after` to reach the store or the standby host, and its containers a second to stop.
+        // Without a saved deadline, the new agent has a third of `after` to reach the store or the standby host. Its
+        // containers have a second to stop.
         if node.link.is_cut() {
-            let end = time::now() + self.after / 3 + Duration::from_secs(2);
+            let grace = if has_noticed_cut && can_save { Duration::ZERO } else { self.after / 3 };
+            let end = time::now() + grace + Duration::from_secs(2);
             self.site.history.lock().restarts.push((node.name.clone(), stopped..=end));
         }
+    }
+
+    /// The agent stays away for longer than `after`, so only its last action can keep two hosts from serving.
+    async fn isolate_and_stop_agent(&self, node: &Node, outage: Duration, rng: &mut StdRng) {
+        if !self.unattended.lock().is_empty() {
+            return;
+        }
+        let Ok(mut process) = node.process.try_lock() else { return };
+        let until = time::now() + self.after + outage;
+        self.isolate(node, until);
+
+        sleep(self.after.mul_f64(rng.random_range(0.0..0.34))).await;
+        node.stop_agent(&mut process, true).await;
+        sleep_until(until).await;
+        node.start(&mut process);
     }
 
     async fn stop_agent(&self, node: &Node, outage: Duration, rng: &mut StdRng) {

@@ -5,7 +5,7 @@
 //! - **A container finds every earlier write**, unless a failover from that write's host has announced its loss. So a planned
 //!   move and a conversion lose nothing, and no container starts on empty or stale data.
 //! - **Without a confirmation, a failover loses only the last `max_loss`** of the time in which the old host has served.
-//!   An agent that restarts while its host is cut off stops the project late, and that time is lost too.
+//!   If the agent of a host that is cut off is down at its deadline, or hasn't saved it, it stops the project late.
 //! - **A lost write never comes back, and is among the old data of its host.**
 
 use std::collections::{BTreeMap, BTreeSet};

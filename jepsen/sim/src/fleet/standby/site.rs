@@ -21,8 +21,8 @@ use super::oracle::{History, Write};
 
 /// The time between two writes of the clients.
 const WRITE_INTERVAL: Duration = Duration::from_millis(230);
-/// How long systemd waits for an agent to stop.
-const STOP_MAX: Duration = Duration::from_secs(15);
+/// How long an agent that stops waits for its work on containers.
+const STOP_MAX: Duration = Duration::from_secs(18);
 
 /// A host. Whoever stops its agent or its machine holds `process` until both run again.
 pub(super) struct Node {

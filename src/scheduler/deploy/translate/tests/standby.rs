@@ -117,3 +117,13 @@ fn a_kept_path_is_never_replaced_by_what_this_folder_has() {
         }
     }
 }
+
+#[test]
+fn a_writable_path_with_a_standby_is_not_said_to_keep_its_service_on_one_host() {
+    let folder = Folder::new();
+    for (line, count) in [("x-standby: true", 0), ("x-standby: false", 1)] {
+        let warnings =
+            folder.translate("volumes: ['./conf:/c']", line, &at_home()).unwrap().warnings;
+        assert_eq!(warnings.len(), count, "{warnings:?}");
+    }
+}
