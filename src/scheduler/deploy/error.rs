@@ -25,6 +25,8 @@ pub enum DeployError {
     BackupsUnknown,
     #[error("x-standby needs a later release on all servers; finish the upgrade first")]
     StandbyUnknown,
+    #[error("x-shared needs a later release on all servers; finish the upgrade first")]
+    SharedUnknown,
     #[error("Secrets need a later release on all servers; finish the upgrade first")]
     SecretsUnknown,
     #[error(

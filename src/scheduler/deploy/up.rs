@@ -13,7 +13,7 @@ use crate::fleet::Fleet;
 use crate::images::{self, Notice, PullPolicy, Rebuild};
 use crate::pending::{ChangeRequest, Sent};
 use crate::snapshot::{FleetSnapshot, Notify};
-use crate::translate::{Context, standby_rule};
+use crate::translate::{Context, relies_on_shared_key, standby_rule};
 
 /// What the flags of `up` ask for. The default deploys all services, and waits until they have started.
 #[derive(Clone, Debug, Default)]
@@ -126,6 +126,10 @@ impl<'a> Up<'a> {
         // A server of an earlier release would drop the key.
         if self.standby.is_some() && !snapshot.hosts.knows_standby {
             return Err(DeployError::StandbyUnknown.into());
+        }
+        // It would fail the service over without fencing it. Both keys came with the same release.
+        if relies_on_shared_key(&self.selected) && !snapshot.hosts.knows_standby {
+            return Err(DeployError::SharedUnknown.into());
         }
 
         let UpOptions { build, pull, manner, remove_orphans, .. } = self.options;

@@ -51,6 +51,16 @@ pub(crate) fn written_sources(template: &Template) -> impl Iterator<Item = &str>
     binds.chain(volumes.filter_map(|mount| mount["Source"].as_str()))
 }
 
+/// The containers whose volumes a container gets by `volumes_from`, unless it gets them read-only.
+pub(crate) fn writable_volumes_from(template: &Template) -> impl Iterator<Item = &str> {
+    let host = template.request.get("HostConfig");
+    let entries = host.and_then(|host| host.get("VolumesFrom")?.as_array());
+    entries.into_iter().flatten().filter_map(Value::as_str).filter_map(|entry| {
+        let (container, options) = entry.split_once(':').unwrap_or((entry, ""));
+        options.split(',').all(|option| option != "ro").then_some(container)
+    })
+}
+
 /// The path of its host that a container has at `target`.
 pub(crate) fn source_of<'a>(template: &'a Template, target: &str) -> Option<&'a str> {
     let found = binds(template).find(|bind| bind.target == target && bind.source.starts_with('/'));

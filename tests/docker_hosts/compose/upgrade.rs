@@ -113,6 +113,7 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
         if step == 0 && servers > 1 {
             shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
             shop.restore_beside_older_servers(host);
+            assert_newer_keys_wait(host);
             if has_secrets {
                 host.run("portolan secret set -p shop --generate KEY");
             } else {
@@ -143,6 +144,22 @@ fn assert_newer_commands_wait(upgraded: &Host) {
     {
         assert!(
             upgraded.try_run(&format!("portolan ingress {command}")).contains("finish the upgrade")
+        );
+    }
+}
+
+/// An earlier server would keep no standby, and would give a shared volume two writers.
+fn assert_newer_keys_wait(upgraded: &Host) {
+    let service = "services: {a: {image: box:1, volumes: [data:/data]}}";
+    for (key, rest) in [
+        ("x-standby", "x-standby: true, volumes: {data: {}}"),
+        ("x-shared", "volumes: {data: {driver: nas, x-shared: true}}"),
+    ] {
+        let up = format!("echo '{{{service}, {rest}}}' | portolan compose -p keys -f - up -d");
+        let output = upgraded.try_run(&up);
+        assert!(
+            output.contains(&format!("{key} needs a later release on all servers")),
+            "{output:?}"
         );
     }
 }

@@ -45,5 +45,6 @@ pub use copies::own_volumes;
 pub use keys::KEYS;
 pub use project::{Context, DataPath, TranslateError, Translated, translate};
 pub(crate) use sender::checkout;
+pub(crate) use shared_volumes::relies_on_shared_key;
 pub(crate) use side_images::add_side_images;
 pub(crate) use standby::standby_rule;

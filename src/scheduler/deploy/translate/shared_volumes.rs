@@ -3,6 +3,8 @@
 //! The servers make a singleton of a service whose only replica writes to such a volume. The command line only passes
 //! on `x-singleton: false`, and warns of the keys that lose their effect.
 
+use std::collections::BTreeSet;
+
 use base::go_format::parse_bool;
 use compose::MountType;
 use fleet_types::Placeholders;
@@ -65,13 +67,33 @@ impl Draft<'_> {
             && self.writes_remotely()
     }
 
+    /// Whether the service may write to a remote volume, also through a chain of `volumes_from`.
     fn writes_remotely(&self) -> bool {
-        self.service.volumes.iter().any(|mount| {
-            mount.r#type == MountType::Volume
-                && !mount.read_only
-                && self.project.volumes.get(&mount.source).is_some_and(is_remote)
-        })
+        let (mut seen, mut next) = (BTreeSet::new(), vec![self.service]);
+        while let Some(service) = next.pop() {
+            let mounts_one = service.volumes.iter().any(|mount| {
+                mount.r#type == MountType::Volume
+                    && !mount.read_only
+                    && self.project.volumes.get(&mount.source).is_some_and(is_remote)
+            });
+            if mounts_one {
+                return true;
+            }
+
+            let writable = service.volumes_from.iter().filter(|entry| !entry.ends_with(":ro"));
+            let sources: BTreeSet<_> =
+                writable.filter_map(|entry| entry.split(':').next()).collect();
+            let others = self.others().into_iter();
+            let unseen = others.filter(|(name, _)| sources.contains(name) && seen.insert(*name));
+            next.extend(unseen.map(|(_, other)| other));
+        }
+        false
     }
+}
+
+/// Whether only `x-shared` lets the service of some volume fail over.
+pub(crate) fn relies_on_shared_key(project: &compose::Project) -> bool {
+    project.volumes.values().any(|volume| is_remote(volume) && !is_on_file_server(volume))
 }
 
 /// Whether every host can mount the volume, and finds the same data in it.

@@ -73,7 +73,7 @@ pub fn apply(
             let working = working(state, name);
             let templates;
             (templates, kept_modes) = with_deployed_modes(&project, deployment, &working, given);
-            blobs = up(&mut project, deployment, &templates, &working)?;
+            blobs = up((name, &mut project), deployment, &templates, &working)?;
         }
         Change::Rollback(number) => {
             restores = Some(history::restore(&mut project, *number, given)?);
@@ -261,7 +261,7 @@ fn with_deployed_modes(
 
 /// `templates` take the place of those in the deployment.
 fn up(
-    project: &mut Project,
+    (project_name, project): (&str, &mut Project),
     deployment: &Deployment,
     templates: &BTreeMap<String, Template>,
     working: &BTreeSet<&str>,
@@ -269,6 +269,8 @@ fn up(
     let (revision, mut blobs) = (project.revision, BTreeMap::new());
     project.services.retain(|name, _| !deployment.orphans.contains(name));
     project.volumes.extend(deployment.volumes.clone());
+    let all = deployment.services.iter().map(|(name, own)| (name, &own.service, &own.template));
+    let writers = shared_volumes::writers(project_name, &all, &project.volumes);
     for (name, Definition { service, template, credentials }) in &deployment.services {
         let old = project.services.remove(name);
         let mut new = match &old {
@@ -287,7 +289,7 @@ fn up(
                 };
                 // The comparison with the old version needs this now.
                 let mut service = service.clone();
-                shared_volumes::imply_singleton(&mut service, template, &project.volumes);
+                shared_volumes::imply_singleton(&mut service, template, &project.volumes, &writers);
                 let raw = Raw::of(templates.get(name).unwrap_or(template));
                 if raw.0.len() > TEMPLATE_BYTES_MAX {
                     return refuse(format!(

@@ -6,13 +6,13 @@
 //!
 //! The result follows from the rest of the record, so it is computed again after each command, and is no part of a version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::template::Template;
 use fleet_types::{Project, Service, State, Volume, VolumePattern, Wanted};
 use record::{Raw, Record as _};
 
-use crate::mounts::written_sources;
+use crate::mounts::{writable_volumes_from, written_sources};
 
 /// Returns the record of a project with its implied singletons, if an earlier release has stored it without them.
 pub fn with_implied_singletons(
@@ -37,21 +37,60 @@ pub(super) fn review(
         return;
     }
 
+    let templates: BTreeMap<_, _> = (project.services.iter())
+        .filter_map(|(name, service)| Some((name.clone(), template_with_volumes(service, &blob)?)))
+        .collect();
+    let all = templates.iter().map(|(name, template)| (name, &project.services[name], template));
+    let writers = writers(name, &all, &project.volumes);
+
     for (service_name, service) in &mut project.services {
         // A failed update goes back to this version without a command.
         if let Some(previous) = &mut service.previous
             && let Some(template) = template_with_volumes(previous, &blob)
         {
-            imply_singleton(previous, &template, &project.volumes);
+            imply_singleton(previous, &template, &project.volumes, &writers);
         }
 
-        let Some(template) = template_with_volumes(service, &blob) else { continue };
-        note_plugins(&template, &mut project.volumes);
+        let Some(template) = templates.get(service_name) else { continue };
+        note_plugins(template, &mut project.volumes);
         // A new container would run a finished job again, which no command has asked for.
         if service.is_singleton || !has_ended(state, name, service_name, service) {
-            imply_singleton(service, &template, &project.volumes);
+            imply_singleton(service, template, &project.volumes, &writers);
         }
     }
+}
+
+/// The first container of each service that may write to a remote volume. `volumes_from` passes that on, also in chains.
+pub(super) fn writers<'a>(
+    project: &str,
+    services: &(impl Iterator<Item = (&'a String, &'a Service, &'a Template)> + Clone),
+    volumes: &BTreeMap<String, Volume>,
+) -> BTreeSet<String> {
+    let mut writers = BTreeSet::new();
+    loop {
+        let count = writers.len();
+        for (name, service, template) in services.clone() {
+            if writes_remotely(service, template, volumes, &writers) {
+                writers.insert(service.container(project, name, 1));
+            }
+        }
+        if writers.len() == count {
+            return writers;
+        }
+    }
+}
+
+fn writes_remotely(
+    service: &Service,
+    template: &Template,
+    volumes: &BTreeMap<String, Volume>,
+    writers: &BTreeSet<String>,
+) -> bool {
+    let mounts_one = written_sources(template).any(|source| {
+        let own = service.placement.copy_volumes.get(&VolumePattern(source.to_owned()));
+        own.or(volumes.get(source)).is_some_and(|volume| volume.is_remote)
+    });
+    mounts_one || writable_volumes_from(template).any(|container| writers.contains(container))
 }
 
 /// Makes a service an implied singleton, or ends that. One with `x-singleton: true` stays as it is.
@@ -59,6 +98,7 @@ pub(super) fn imply_singleton(
     service: &mut Service,
     template: &Template,
     volumes: &BTreeMap<String, Volume>,
+    writers: &BTreeSet<String>,
 ) {
     if service.is_declared_singleton() {
         return;
@@ -69,21 +109,18 @@ pub(super) fn imply_singleton(
         && service.one_off_of.is_none()
         && service.cron.is_none()
         && service.upkeep.autoscale.is_none();
-    let writes_remotely = written_sources(template).any(|source| {
-        let own = service.placement.copy_volumes.get(&VolumePattern(source.to_owned()));
-        own.or(volumes.get(source)).is_some_and(|volume| volume.is_remote)
-    });
-
-    service.is_singleton = has_one_replica && writes_remotely && !service.allows_several_writers;
+    service.is_singleton = has_one_replica
+        && !service.allows_several_writers
+        && writes_remotely(service, template, volumes, writers);
     service.is_singleton_implied = service.is_singleton;
 }
 
-/// Decodes the template of a service, unless that has no named volumes.
+/// Decodes the template of a service, unless that can have no named volumes.
 fn template_with_volumes(
     service: &Service,
     blob: impl Fn(&str) -> Option<Raw>,
 ) -> Option<Template> {
-    if !service.has_volumes() {
+    if !service.has_volumes() && service.placement.with.is_empty() {
         return None;
     }
     Template::decode(&blob(&service.template)?.0).ok()

@@ -101,6 +101,33 @@ fn only_a_single_writer_of_a_remote_volume_becomes_a_singleton() {
 }
 
 #[test]
+fn a_writer_by_volumes_from_becomes_a_singleton_too() {
+    for (access, is_remote, expected) in
+        [("rw", true, true), ("ro", true, false), ("rw", false, false)]
+    {
+        let mut change = deployment(json!({}), &writable(), is_remote);
+        let Change::Up(deployment) = &mut change else { unreachable!() };
+        // `app` comes before its source, so one pass over the services would miss it.
+        for (name, source, access) in [("app", "middle", "rw"), ("middle", "db", access)] {
+            let mut definition = deployment.services["db"].clone();
+            definition.service.placement.volumes.clear();
+            definition.service.placement.with.insert(source.to_owned(), String::new());
+            let host = json!({"VolumesFrom": [format!("p-{source}-1:{access}")]});
+            definition.template.request.insert("HostConfig".to_owned(), host);
+            deployment.services.insert(name.to_owned(), definition);
+        }
+
+        let mut fleet = fleet_with(&change);
+        fleet.change(&change);
+        for name in ["app", "middle"] {
+            let service = &fleet.state.projects["p"].services[name];
+            assert_eq!(service.is_singleton, expected, "{name}, {access}, {is_remote}");
+            assert_eq!(service.previous, None, "an unchanged deployment is no new version");
+        }
+    }
+}
+
+#[test]
 fn a_declared_singleton_stays_declared() {
     let fleet = fleet_with(&writer(json!({"is_singleton": true})));
     assert!(db(&fleet).is_declared_singleton());

@@ -52,6 +52,17 @@ fn the_opt_out_is_stored_only_where_it_has_an_effect() {
 }
 
 #[test]
+fn a_writer_by_volumes_from_can_opt_out() {
+    let rest = format!("  b: {{image: box, {MOUNT}}}\n{SHARED}");
+    for (source, is_stored) in [("b", true), ("b:rw", true), ("b:ro", false)] {
+        let keys = format!("volumes_from: ['{source}'], x-singleton: false");
+        let translated = Folder::new().translate(&keys, &rest, &at_home()).unwrap();
+        let service = &translated.deployment.services["a"].service;
+        assert_eq!(service.allows_several_writers, is_stored, "{source}");
+    }
+}
+
+#[test]
 fn a_key_without_effect_on_the_only_writer_names_the_opt_out() {
     for key in ["deploy: {update_config: {order: start-first}}", "restart: 'on-failure:3'"] {
         for (more, warns) in [("", true), (", x-singleton: false", false), (", scale: 2", false)] {
