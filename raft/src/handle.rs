@@ -542,9 +542,25 @@ impl Raft {
         let changed = self.inner.core.change_membership(members, retain).await;
         failpoint!("membership.change.after");
         match changed {
-            Ok(_) => Ok(()),
+            Ok(response) => {
+                self.await_membership(response.log_id.index).await;
+                Ok(())
+            }
             Err(RaftError::APIError(error)) => Err(membership_error(error)),
             Err(RaftError::Fatal(_)) => Err(MembershipError::Stopped),
+        }
+    }
+
+    /// Waits until the metrics show a committed change. openraft may answer before it publishes them, and the guards of
+    /// the next change would then let a leader that has removed itself remove another member.
+    async fn await_membership(&self, index: u64) {
+        let mut metrics = self.inner.core.metrics();
+        loop {
+            let shown = *metrics.borrow_watched().committed_membership_config.log_id();
+            // A node that has stopped begins no other change.
+            if shown.is_some_and(|shown| shown.index >= index) || metrics.changed().await.is_err() {
+                return;
+            }
         }
     }
 
