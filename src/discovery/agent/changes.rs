@@ -323,6 +323,6 @@ impl Agent {
     }
 }
 
-fn is_of_container(service: &Service) -> bool {
+pub(super) fn is_of_container(service: &Service) -> bool {
     service.meta.contains_key(CONTAINER_META)
 }

@@ -56,6 +56,6 @@ pub use events::{EventError, is_secure_event, restore_event, secure_event};
 pub use handle::Agent;
 pub use open_files::raise_open_files_limit;
 pub use spec::{CheckRun, CheckSpec, Scripts};
-pub use spec::{HEALTH_STARTING, HEALTH_SUFFIX};
+pub use spec::{HEALTH_STARTING, HEALTH_SUFFIX, TTL_NEVER_MS};
 pub use start::Options;
 pub use watches::{Handler, HttpCall, OwnApi, Watch, WatchFormat, Watches};

@@ -10,7 +10,7 @@ use base::model::{Check, CheckKind, CheckStatus, Node, Service};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::changes::ReplaceChecks;
+use super::changes::{ReplaceChecks, is_of_container};
 use super::check_log::{Lines, Logged};
 use super::checks::Runner;
 use super::disk::{CheckResult, Stored};
@@ -19,7 +19,7 @@ use super::plan::{
     Plan, Planned, copy_service_fields, fill_check, fill_checks, fill_service, shown,
 };
 use super::push::Pending;
-use super::spec::CheckSpec;
+use super::spec::{CheckSpec, TTL_NEVER_MS};
 
 /// The local registrations.
 #[derive(Debug)]
@@ -120,9 +120,10 @@ impl Registry {
     /// Adds the registrations that were loaded from disk, and returns the checks to start. Nothing
     /// is pushed yet: the first comparison finds what the catalog lacks.
     ///
-    /// A loaded check is critical until it passes, whatever its initial status is. There are two
-    /// exceptions: a stored result of a TTL check is still valid, and a check from a configuration
-    /// file gets its initial status, because the file is read again.
+    /// A loaded check is critical until it passes, whatever its initial status is. There are three
+    /// exceptions. A stored result of a TTL check is still valid. A check from a configuration
+    /// file gets its initial status, because the file is read again. And so does a check that mirrors
+    /// a container's state, because the catalog gets that status before the first result is on disk.
     pub(super) fn load(&mut self, kept: Stored, now: Instant) -> Vec<Start> {
         for service in kept.services {
             self.put_service(fill_service(&self.node.name, service));
@@ -130,12 +131,15 @@ impl Registry {
         let mut starts = Vec::new();
         for (mut spec, stored) in kept.checks {
             spec.check.node.clone_from(&self.node.name);
+            let mut mirrors_container = false;
             if let Some(service) = self.services.get(&spec.check.service_id) {
                 copy_service_fields(&mut spec.check, &service.given);
+                mirrors_container =
+                    is_of_container(&service.given) && spec.check.definition.ttl_ms == TTL_NEVER_MS;
             }
             let id = spec.check.id.clone();
             let stored = stored.filter(|_| spec.check.kind == CheckKind::Ttl);
-            let unseen = (!spec.from_file).then(CheckResult::default);
+            let unseen = (!spec.from_file && !mirrors_container).then(CheckResult::default);
             let start = self.put_check(spec, now);
             starts.extend(start.map(|start| Start { at_once: true, ..start }));
             if let Some(result) = stored.or(unseen) {

@@ -67,6 +67,9 @@ pub struct CheckRun {
     pub is_direct: bool,
 }
 
+/// The TTL of the checks of a container whose status the agent sets itself, and which must never expire: ten years.
+pub const TTL_NEVER_MS: u64 = 87_600 * 3_600 * 1_000;
+
 /// What follows the id of a service in the id of the check that mirrors its container's `HEALTHCHECK`.
 pub const HEALTH_SUFFIX: &str = ":health";
 /// The output of that check until the Engine has one.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
-use base::model::{Check, CheckKind, CheckStatus, Node, Service};
+use base::model::{CONTAINER_META, Check, CheckKind, CheckStatus, Node, Service};
 use base::{limits, time};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -155,6 +155,28 @@ async fn registrations_and_ttl_results_survive_a_restart() {
 
     let host = open();
     assert_eq!((host.agent.services().len(), host.agent.checks().len()), (0, 0));
+}
+
+#[tokio::test]
+async fn a_healthy_container_stays_passing_after_a_crash_before_its_first_result() {
+    let never = super::TTL_NEVER_MS / 1000;
+    for (meta, seconds, expected) in [
+        (CONTAINER_META, never, CheckStatus::Passing),
+        (CONTAINER_META, 60, CheckStatus::Critical),
+        ("other", never, CheckStatus::Critical),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let host = Host::start(Some(dir.path().to_owned()));
+        let mut check = ttl(seconds);
+        check.check.status = CheckStatus::Passing;
+        let mut service = Service { name: "web".to_owned(), ..Service::default() };
+        service.meta.insert(meta.to_owned(), "c1".to_owned());
+        host.agent.register_service(service, vec![check], ReplaceChecks::No).await.unwrap();
+        drop(host);
+
+        let host = Host::start(Some(dir.path().to_owned()));
+        assert_eq!(host.result("service:web").0, expected, "{meta}, {seconds} s");
+    }
 }
 
 /// Changes a check so that it comes from a configuration file and has this name.

@@ -21,8 +21,8 @@ use super::place::{NoService, Place, Places, is_unspecified};
 use super::settings::{Settings, split_list};
 use super::traefik::{self, Registered};
 
-/// The agent sets the status of these checks itself, so they must never expire: ten years, in nanoseconds.
-const NEVER: i64 = 87_600 * 3_600 * 1_000_000_000;
+/// The TTL of the checks whose status the agent sets itself, in nanoseconds.
+const NEVER: i64 = agent::TTL_NEVER_MS.cast_signed() * 1_000_000;
 /// The output for a copy that gets no connections.
 const PASSED_OVER: &str =
     "this replica is not ready or is about to stop, so other replicas get the connections";
