@@ -386,6 +386,44 @@ fn a_failover_waits_for_the_leader_and_for_the_standby_host() {
 }
 
 #[test]
+fn a_part_that_the_snapshot_lacks_holds_only_its_services_until_a_confirmation() {
+    let uploads = Part::Path("/srv/p/uploads".to_owned());
+    let mut case = Case::with(automatic());
+    case.lose("h1", 600, Contact::Gone);
+    case.report("h2").lacking_part = Some((case.record().revision, uploads.clone()));
+    case.settle();
+
+    // An ordinary `up`, as from CI, is no confirmation.
+    for _ in 0..2 {
+        assert_eq!(Vec::from_iter(case.record().users_of_lost_parts()), ["files"]);
+        assert!(!case.record().parts.contains(&uploads) && case.record().conversion.is_none());
+        let text = case.condition().to_string();
+        assert!(text.contains("/srv/p/uploads") && text.contains("up --convert"), "{text}");
+        case.send(&up(deployment(Some(automatic())))).unwrap();
+    }
+
+    // The report of h2 is out of date by then, and takes the new data away no more.
+    case.send(&converting(Some(automatic()))).unwrap();
+    assert!(case.record().lost_parts.is_empty() && !case.record().may_replace_lost_parts);
+    assert!(case.record().parts.contains(&uploads) && !case.condition().is_problem());
+}
+
+#[test]
+fn a_part_that_is_moving_in_at_a_failover_does_not_begin_empty() {
+    let mut case = Case::with(automatic());
+    let mut larger = deployment(Some(automatic()));
+    bind(&mut larger, "db", &["p_data:/db:rw", "/srv/p/logs:/logs:rw"]);
+    case.submit(&up(larger)).unwrap();
+    case.lose("h1", 600, Contact::Gone);
+    assert!(case.condition().to_string().contains("before the project had /srv/p/logs"));
+    assert_eq!(case.roles(), "h2 h3: h1 h2 h2", "db gets no container on h2");
+
+    case.fleet.bring_back("h1");
+    case.send(&Change::Down { volumes: true, only: None }).unwrap();
+    assert!(case.fleet.state.standby("p").is_none());
+}
+
+#[test]
 fn otherwise_only_a_confirmed_command_fails_over() {
     let cases: [(Rule, Edit<Case>, Manual); 6] = [
         (Rule::default(), |_| {}, Manual::NoMaxLoss),

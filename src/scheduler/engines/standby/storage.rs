@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fleet_types::standby::{Conversion, SnapshotId, Standby};
+use fleet_types::standby::{Conversion, Part, SnapshotId, Standby};
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -18,6 +18,9 @@ pub enum StorageError {
     /// The disk has no room.
     #[error("{0}")]
     Full(String),
+    /// The writable data lacks one of the record's parts.
+    #[error("the data on this host lacks {0}")]
+    Lacks(Part),
     /// Anything else.
     #[error("{0}")]
     Failed(String),

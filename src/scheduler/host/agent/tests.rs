@@ -102,15 +102,21 @@ async fn a_project_at_rest_is_compared_only_for_its_own_changes_and_at_intervals
 #[test]
 fn closed_data_holds_its_users_and_a_fence_holds_the_whole_project() {
     let dataset = Dataset { project: "a".to_owned(), id: 1 };
+    let lost = Hold::Lost(["db".to_owned()].into());
     for (gate, of_user, of_other) in [
         (None, Some(Hold::NotActive), None),
         (Some(Ok(())), None, None),
         (Some(Err(Hold::Closed)), Some(Hold::Closed), None),
         (Some(Err(Hold::Fenced)), Some(Hold::Fenced), Some(Hold::Fenced)),
+        (Some(Err(Hold::Lost(["files".to_owned()].into()))), None, None),
+        (Some(Err(lost.clone())), Some(lost), None),
     ] {
         let mut gates = Gates::default();
         gates.set(&dataset, gate);
-        assert_eq!((gates.hold("a", true), gates.hold("a", false)), (of_user, of_other));
-        assert_eq!(gates.hold("b", false), None);
+        assert_eq!(
+            (gates.hold(("a", "db"), true), gates.hold(("a", "db"), false)),
+            (of_user, of_other)
+        );
+        assert_eq!(gates.hold(("b", "db"), false), None);
     }
 }

@@ -110,8 +110,8 @@ impl Pool {
         let Some(live) = live.filter(|live| live.epoch == record.epoch) else {
             return failure("the host has no writable data of this epoch");
         };
-        if !record.parts.iter().all(|part| live.files.contains_key(part)) {
-            return failure("the data lacks a part");
+        if let Some(part) = record.parts.iter().find(|part| !live.files.contains_key(part)) {
+            return Err(StorageError::Lacks(part.clone()));
         }
 
         for part in &record.parts {

@@ -280,6 +280,10 @@ impl Worker {
             if result.is_ok() && state.closed_at == closed_at {
                 state.open_parts = Some(record.parts.clone());
             }
+            state.lacking_part = match &result {
+                Err(StorageError::Lacks(part)) => Some((record.revision, part.clone())),
+                _ => None,
+            };
         });
         Ok(result?)
     }

@@ -190,13 +190,13 @@ impl Worker {
             let receipt = match &error {
                 StorageError::Stream(_) => return Err(io::Error::other(error)),
                 StorageError::Mismatch(why) => Receipt::Mismatch(why.clone()),
-                StorageError::Full(why) | StorageError::Failed(why) => {
+                StorageError::Full(_) | StorageError::Lacks(_) | StorageError::Failed(_) => {
                     self.fail(
                         Source::Receive,
-                        &format_args!("cannot store a snapshot: {why}"),
+                        &format_args!("cannot store a snapshot: {error}"),
                         false,
                     );
-                    Receipt::Failed(why.clone())
+                    Receipt::Failed(error.to_string())
                 }
             };
             wire::send(&mut to, &receipt).await?;

@@ -35,6 +35,9 @@ pub(crate) enum Hold {
     Closed,
     #[error("waits for the data of x-standby: {0}")]
     Failing(String),
+    /// This holds only the containers of these services.
+    #[error("waits for data that the snapshot of the failover lacks")]
+    Lost(BTreeSet<String>),
 }
 
 /// What the record wants of this host.
@@ -107,6 +110,7 @@ pub(super) struct State {
     pub closed_at: u64,
     pub is_closing: bool,
     pub open_parts: Option<BTreeSet<Part>>,
+    pub lacking_part: Option<(u64, Part)>,
     pub fenced_at: Option<Instant>,
     pub copied: Option<(u64, Result<(), String>)>,
     pub converted: Option<Awaited>,
@@ -152,6 +156,7 @@ impl State {
             closed_at: 0,
             is_closing: false,
             open_parts: None,
+            lacking_part: None,
             fenced_at: None,
             copied: None,
             converted: None,
@@ -373,7 +378,8 @@ impl State {
         } else if self.role() != Some(Role::Active) {
             Some(Hold::NotActive)
         } else if self.is_open() && self.is_current && !gets_parts && !self.is_leaving {
-            None
+            let services = self.record.as_ref()?.users_of_lost_parts();
+            (!services.is_empty()).then_some(Hold::Lost(services))
         } else {
             let mut sources = [Source::Data, Source::Note].into_iter();
             let error = sources.find_map(|source| self.problems.text_of(source));
@@ -498,6 +504,7 @@ impl State {
     fn report_as_active(&self, record: &Standby, report: &mut StandbyReport, now: Instant) {
         let late_after = record.rule.late_after();
         report.is_open = self.is_open();
+        report.lacking_part.clone_from(&self.lacking_part);
         report.is_late = if let Some(taken) = self.confirmed_by(Seat::Standby) {
             now >= taken.as_of + late_after
         } else {

@@ -60,10 +60,15 @@ impl Gates {
         old.as_ref() != self.0.get(dataset)
     }
 
-    /// Why a container of this project has to wait.
-    pub(crate) fn hold(&self, project: &str, uses_standby: bool) -> Option<Hold> {
+    /// Why a container of this service has to wait.
+    pub(crate) fn hold(
+        &self,
+        (project, service): (&str, &str),
+        uses_standby: bool,
+    ) -> Option<Hold> {
         let gate = self.0.iter().find(|(dataset, _)| dataset.project == project);
         match gate.map(|(_, gate)| gate) {
+            Some(Err(Hold::Lost(services))) if !services.contains(service) => None,
             Some(Err(hold)) if uses_standby || *hold == Hold::Fenced => Some(hold.clone()),
             None if uses_standby => Some(Hold::NotActive),
             _ => None,

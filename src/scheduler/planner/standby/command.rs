@@ -121,10 +121,13 @@ fn forget_failure(record: &mut Standby) {
 impl Command<'_> {
     fn up(
         &mut self,
-        record: Option<Standby>,
+        mut record: Option<Standby>,
         deployment: &Deployment,
     ) -> Result<Option<Standby>, Refusal> {
         let has_begun = |record: &Standby| !record.parts.is_empty() || record.conversion.is_some();
+        if let Some(record) = record.as_mut().filter(|_| deployment.converts_standby) {
+            record.may_replace_lost_parts = !record.lost_parts.is_empty();
+        }
 
         match (record, &deployment.standby) {
             (None, None) => Ok(None),

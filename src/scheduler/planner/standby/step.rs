@@ -110,6 +110,7 @@ fn advance(state: &State, name: &str, record: &mut Standby, facts: &Facts) {
         return;
     }
     takeover::withdraw_confirmation(state, name, record);
+    takeover::follow_lost_parts(state, name, record);
 
     if state.standing_of(&record.active) != Standing::Up {
         conversion::follow_lost_host(state, record);

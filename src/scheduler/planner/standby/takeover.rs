@@ -141,6 +141,26 @@ pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standb
         record.failover = Some(Failover { from, to, at: state.now, as_of_ms, was_confirmed });
         record.wanted = None;
         record.released.push(former);
+        (record.lost_parts, record.may_replace_lost_parts) = (record.missing_parts(), false);
+    }
+}
+
+/// A part can join while the standby is late, so the snapshot of a failover may lack it. The other parts open without it.
+pub(super) fn follow_lost_parts(state: &State, name: &str, record: &mut Standby) {
+    let report = state.standby_report(name, &record.active);
+    if let Some((revision, part)) = report.and_then(|report| report.lacking_part.as_ref())
+        && *revision >= record.settled
+        && record.failover.is_some()
+        && record.parts.len() > 1
+        && record.parts.remove(part)
+    {
+        record.lost_parts.insert(part.clone());
+        record.may_replace_lost_parts = false;
+    }
+
+    // `down -v` must still be able to end the standby.
+    if state.projects.get(name).is_some_and(|project| !project.is_ending) {
+        record.hold_lost_parts();
     }
 }
 

@@ -47,6 +47,7 @@ impl std::fmt::Display for Part {
 /// Which hosts have a project's data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Standby {
     /// A random number. The data of an earlier standby of this project has another one.
     pub id: u64,
@@ -75,6 +76,10 @@ pub struct Standby {
     pub released: Vec<Machine>,
     /// The data that has the standby. It is empty until the first conversion is complete.
     pub parts: BTreeSet<Part>,
+    /// The parts that were added too late to be in the snapshot of a failover, until they have moved in again.
+    pub lost_parts: BTreeSet<Part>,
+    /// Whether `up --convert` has allowed that, although they will be empty.
+    pub may_replace_lost_parts: bool,
     /// The labels of each named volume, for the host that has to create it.
     pub labels: BTreeMap<String, BTreeMap<String, String>>,
     /// The services with data, each with its parts. A part that is not among `parts` has yet to move in.
@@ -115,6 +120,30 @@ impl Standby {
     /// The parts that services use, and that have not moved in.
     pub fn missing_parts(&self) -> BTreeSet<Part> {
         self.users.values().flatten().filter(|part| !self.parts.contains(part)).cloned().collect()
+    }
+
+    /// The services that use a lost part. Their containers would get an empty folder outside the standby.
+    pub fn users_of_lost_parts(&self) -> BTreeSet<String> {
+        let lost = &self.lost_parts - &self.parts;
+        let users = self.users.iter().filter(|(_, parts)| !parts.is_disjoint(&lost));
+        users.map(|(service, _)| service.clone()).collect()
+    }
+
+    /// Keeps the lost parts that services still use from moving in, because they would be empty.
+    pub fn hold_lost_parts(&mut self) {
+        self.lost_parts = &self.lost_parts & &self.missing_parts();
+        self.may_replace_lost_parts &= !self.lost_parts.is_empty();
+        if self.lost_parts.is_empty() || self.may_replace_lost_parts || self.parts.is_empty() {
+            return;
+        }
+
+        let names: Vec<_> = self.lost_parts.iter().map(Part::to_string).collect();
+        self.failure = Some(format!(
+            "the snapshot of the failover is from before the project had {}. Only the former active host may have that \
+             data, so its services wait. \"compose up --convert\" starts them without it",
+            names.join(" and ")
+        ));
+        self.has_conversion_failed = true;
     }
 
     /// Whether a snapshot has all that earlier epochs have kept, so that services may start on it.

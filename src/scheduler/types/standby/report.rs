@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::record::Part;
+
 /// Whether a host can keep data with a standby.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -43,6 +45,8 @@ pub struct StandbyReport {
 
     /// Of the active host: whether containers can start on all of the record's parts.
     pub is_open: bool,
+    /// A part that its data lacks, with the revision of the record that it has tried to open.
+    pub lacking_part: Option<(u64, Part)>,
     /// Whether its standby is missing, or more than [`Rule::late_after`](super::Rule::late_after) behind.
     pub is_late: bool,
     /// The same for the candidate. Only a recent candidate takes the place of the standby host.

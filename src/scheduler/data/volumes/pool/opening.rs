@@ -12,6 +12,7 @@ use base::time;
 use bollard::errors::Error as EngineError;
 use bollard::query_parameters::StopContainerOptions;
 use engines::standby::Dataset;
+use engines::standby::StorageError;
 use fleet_types::standby::{Part, Rule, Standby};
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
@@ -134,7 +135,7 @@ impl Job {
         let place = place_of(part)?;
         let data = live.join(&place);
         if !data.exists() {
-            return Err(Fault::failed("it is missing in the data that this host has"));
+            return Err(Fault(StorageError::Lacks(part.clone())));
         }
         match part {
             Part::Volume(name) => self.bind_through_gate(shelf, record, name, &place).await,
