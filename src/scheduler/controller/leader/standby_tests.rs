@@ -387,25 +387,26 @@ fn a_failover_waits_for_the_leader_and_for_the_standby_host() {
 
 #[test]
 fn a_part_that_the_snapshot_lacks_holds_only_its_services_until_a_confirmation() {
-    let uploads = Part::Path("/srv/p/uploads".to_owned());
+    let volume = Part::Volume("p_data".to_owned());
     let mut case = Case::with(automatic());
     case.lose("h1", 600, Contact::Gone);
-    case.report("h2").lacking_part = Some((case.record().revision, uploads.clone()));
+    case.report("h2").lacking_part = Some((case.record().revision, volume.clone()));
     case.settle();
+    "h1".clone_into(&mut case.fleet.state.volumes.get_mut("p_data").unwrap().host);
 
     // An ordinary `up`, as from CI, is no confirmation.
     for _ in 0..2 {
-        assert_eq!(Vec::from_iter(case.record().users_of_lost_parts()), ["files"]);
-        assert!(!case.record().parts.contains(&uploads) && case.record().conversion.is_none());
+        assert_eq!(Vec::from_iter(case.record().users_of_lost_parts()), ["db"]);
+        assert!(!case.record().parts.contains(&volume) && case.record().conversion.is_none());
         let text = case.condition().to_string();
-        assert!(text.contains("/srv/p/uploads") && text.contains("up --convert"), "{text}");
+        assert!(text.contains("volume p_data") && text.contains("up --convert"), "{text}");
         case.send(&up(deployment(Some(automatic())))).unwrap();
     }
 
     // The report of h2 is out of date by then, and takes the new data away no more.
     case.send(&converting(Some(automatic()))).unwrap();
     assert!(case.record().lost_parts.is_empty() && !case.record().may_replace_lost_parts);
-    assert!(case.record().parts.contains(&uploads) && !case.condition().is_problem());
+    assert!(case.record().parts.contains(&volume) && !case.condition().is_problem());
 }
 
 #[test]

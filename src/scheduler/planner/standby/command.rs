@@ -213,7 +213,8 @@ impl Command<'_> {
     /// The parts that containers may have written. They have to be on the active host.
     fn existing_parts(&self, record: &Standby) -> Result<Vec<Part>, Refusal> {
         let mut existing = Vec::new();
-        for part in record.missing_parts() {
+        // The former active host may still list a lost part, and may never come back.
+        for part in &record.missing_parts() - &record.lost_parts {
             let hosts = self.hosts_with(&part);
             let home = &record.active.name;
             match (hosts.iter().find(|host| *host != home), &part) {
