@@ -272,7 +272,7 @@ impl<'a> Scenario<'a> {
             if self.operator.up().await && self.await_rest(CONVERGENCE_MAX / 5).await {
                 return Ok(());
             }
-            if self.site.record().is_none() {
+            if self.site.record().is_none_or(|record| record.parts.is_empty()) {
                 self.operator.follow_data();
             }
             sleep(PAUSE).await;
