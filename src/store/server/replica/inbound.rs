@@ -289,12 +289,14 @@ mod tests {
         let handler = RequestHandler { runtime, ..RequestHandler::new(Arc::clone(&inner.access)) };
         handler.open(inner);
         let all = u32::try_from(limits::AGENT_REQUESTS_MAX).unwrap();
-        let _taken = inner.agents.requests.try_acquire_many(all).unwrap();
+        let taken = inner.agents.requests.try_acquire_many(all).unwrap();
 
         let renewal = codec::to_bytes(&Request::Renew(SessionId(uuid::Uuid::max())));
         let answer = tokio::time::timeout(LIMIT, handler.agent(7, renewal)).await;
         stuck.shutdown_background();
         let answer = codec::decode(&answer.expect("the renewal waits for the runtime")).unwrap();
         assert!(matches!(answer, Response::Renewed(None)), "{answer:?}");
+        drop(taken);
+        server.end().await;
     }
 }

@@ -93,6 +93,7 @@ impl Alone {
         timeout(LIMIT, aged).await.expect("its age becomes known");
     }
 
+    /// Each test calls this, because RocksDB may abort a process that ends while a database is open.
     pub(super) async fn end(self) {
         self.tasks.stop(LIMIT).await;
         self.replica.stop().await;

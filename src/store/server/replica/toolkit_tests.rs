@@ -359,6 +359,7 @@ async fn renewals_of_a_lease_share_entries_of_the_log() {
         lease.renew().await.unwrap();
     }
     assert!(entries() - before < 100, "{} entries", entries() - before);
+    fixture.server.end().await;
 }
 
 #[tokio::test]
@@ -381,4 +382,5 @@ async fn a_lease_does_not_end_while_its_renewal_waits_at_the_leader() {
     };
     timeout(LIMIT, ends).await.unwrap();
     assert!(inner.view.session(waiting.id()).is_some());
+    fixture.server.end().await;
 }
