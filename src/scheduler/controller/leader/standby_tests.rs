@@ -404,7 +404,8 @@ fn a_part_that_the_snapshot_lacks_holds_only_its_services_until_a_confirmation()
     }
 
     // The report of h2 is out of date by then, and takes the new data away no more.
-    case.send(&converting(Some(automatic()))).unwrap();
+    let warnings = case.send(&converting(Some(automatic()))).unwrap();
+    assert!(warnings.concat().contains("without the data of volume p_data"), "{warnings:?}");
     assert!(case.record().lost_parts.is_empty() && !case.record().may_replace_lost_parts);
     assert!(case.record().parts.contains(&volume) && !case.condition().is_problem());
 }
@@ -422,6 +423,30 @@ fn a_part_that_is_moving_in_at_a_failover_does_not_begin_empty() {
     case.fleet.bring_back("h1");
     case.send(&Change::Down { volumes: true, only: None }).unwrap();
     assert!(case.fleet.state.standby("p").is_none());
+}
+
+#[test]
+fn a_lost_part_that_leaves_the_file_and_returns_still_needs_a_confirmation() {
+    let mut case = Case::with(automatic());
+    let mut larger = deployment(Some(automatic()));
+    bind(&mut larger, "db", &["p_data:/db:rw", "/srv/p/logs:/logs:rw"]);
+    case.submit(&up(larger.clone())).unwrap();
+    case.lose("h1", 600, Contact::Gone);
+    case.fleet.bring_back("h1");
+
+    // This `--convert` confirms nothing, because no service uses the part.
+    assert_eq!(case.send(&converting(Some(automatic()))).unwrap(), [""; 0]);
+    assert!(!case.condition().is_problem(), "{}", case.condition());
+
+    // Nor does a second failover forget it.
+    case.report("h3").contact = Contact::Gone;
+    case.fleet.cut(&["h2"], 600);
+    case.settle();
+    assert_eq!(case.record().active.name, "h3");
+
+    case.send(&up(larger)).unwrap();
+    assert_eq!(Vec::from_iter(case.record().users_of_lost_parts()), ["db"]);
+    assert!(case.condition().to_string().contains("before the project had /srv/p/logs"));
 }
 
 #[test]

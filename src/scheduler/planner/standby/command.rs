@@ -45,6 +45,9 @@ pub fn apply(
         (Change::Up(deployment), _) => {
             command.check_other_standbys(deployment)?;
             record = command.up(record, deployment)?;
+            if deployment.converts_standby {
+                command.warnings.extend(record.as_mut().and_then(Standby::give_up_lost_parts));
+            }
         }
         (Change::Failover { epoch, is_confirmed }, Some(record)) if !record.parts.is_empty() => {
             command.failover(record, *epoch, *is_confirmed)?;
@@ -121,13 +124,10 @@ fn forget_failure(record: &mut Standby) {
 impl Command<'_> {
     fn up(
         &mut self,
-        mut record: Option<Standby>,
+        record: Option<Standby>,
         deployment: &Deployment,
     ) -> Result<Option<Standby>, Refusal> {
         let has_begun = |record: &Standby| !record.parts.is_empty() || record.conversion.is_some();
-        if let Some(record) = record.as_mut().filter(|_| deployment.converts_standby) {
-            record.may_replace_lost_parts = !record.lost_parts.is_empty();
-        }
 
         match (record, &deployment.standby) {
             (None, None) => Ok(None),

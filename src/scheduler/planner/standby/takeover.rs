@@ -141,7 +141,8 @@ pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standb
         record.failover = Some(Failover { from, to, at: state.now, as_of_ms, was_confirmed });
         record.wanted = None;
         record.released.push(former);
-        (record.lost_parts, record.may_replace_lost_parts) = (record.missing_parts(), false);
+        record.lost_parts.extend(record.missing_parts());
+        record.may_replace_lost_parts = false;
     }
 }
 

@@ -131,19 +131,37 @@ impl Standby {
 
     /// Keeps the lost parts that services still use from moving in, because they would be empty.
     pub fn hold_lost_parts(&mut self) {
-        self.lost_parts = &self.lost_parts & &self.missing_parts();
-        self.may_replace_lost_parts &= !self.lost_parts.is_empty();
-        if self.lost_parts.is_empty() || self.may_replace_lost_parts || self.parts.is_empty() {
+        // A part that no service uses stays lost, because a later `up` may mount it again.
+        self.lost_parts = &self.lost_parts - &self.parts;
+        let Some(names) = self.needed_lost_parts() else {
+            self.may_replace_lost_parts = false;
+            return;
+        };
+        if self.may_replace_lost_parts || self.parts.is_empty() {
             return;
         }
 
-        let names: Vec<_> = self.lost_parts.iter().map(Part::to_string).collect();
         self.failure = Some(format!(
-            "the snapshot of the failover is from before the project had {}. Only the former active host may have that \
-             data, so its services wait. \"compose up --convert\" starts them without it",
-            names.join(" and ")
+            "the snapshot of the failover is from before the project had {names}. Only the former active host may have that \
+             data, so its services wait. \"compose up --convert\" starts them without it"
         ));
         self.has_conversion_failed = true;
+    }
+
+    /// Lets the lost parts that services use move in empty. Returns the warning that names them, if there are any.
+    pub fn give_up_lost_parts(&mut self) -> Option<String> {
+        let names = self.needed_lost_parts()?;
+        self.may_replace_lost_parts = true;
+        Some(format!(
+            "the services start without the data of {names}, which only the former active host may have"
+        ))
+    }
+
+    /// The names of the lost parts that services use.
+    fn needed_lost_parts(&self) -> Option<String> {
+        let needed = &self.lost_parts & &self.missing_parts();
+        let names: Vec<_> = needed.iter().map(Part::to_string).collect();
+        (!names.is_empty()).then(|| names.join(" and "))
     }
 
     /// Whether a snapshot has all that earlier epochs have kept, so that services may start on it.
