@@ -202,7 +202,7 @@ impl<R: Runtime> Reconciler<R> {
     fn hold(&self, project: &str, instance: &Instance) -> Option<Hold> {
         let uses_standby = instance.spec.uses_standby;
         match &self.gates {
-            Some(gates) => gates.borrow().hold((project, &instance.service), uses_standby),
+            Some(gates) => gates.borrow().hold(project, &instance.service, uses_standby),
             None => uses_standby.then_some(Hold::NotActive),
         }
     }

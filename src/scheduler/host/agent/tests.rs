@@ -114,9 +114,9 @@ fn closed_data_holds_its_users_and_a_fence_holds_the_whole_project() {
         let mut gates = Gates::default();
         gates.set(&dataset, gate);
         assert_eq!(
-            (gates.hold(("a", "db"), true), gates.hold(("a", "db"), false)),
+            (gates.hold("a", "db", true), gates.hold("a", "db", false)),
             (of_user, of_other)
         );
-        assert_eq!(gates.hold(("b", "db"), false), None);
+        assert_eq!(gates.hold("b", "db", false), None);
     }
 }

@@ -61,11 +61,7 @@ impl Gates {
     }
 
     /// Why a container of this service has to wait.
-    pub(crate) fn hold(
-        &self,
-        (project, service): (&str, &str),
-        uses_standby: bool,
-    ) -> Option<Hold> {
+    pub(crate) fn hold(&self, project: &str, service: &str, uses_standby: bool) -> Option<Hold> {
         let gate = self.0.iter().find(|(dataset, _)| dataset.project == project);
         match gate.map(|(_, gate)| gate) {
             Some(Err(Hold::Lost(services))) if !services.contains(service) => None,
