@@ -32,6 +32,7 @@ fn running_containers_get_more_interfaces() {
     impossible_requests_are_refused(h1, h2);
     a_client_on_another_host_is_refused(h1, h2);
     a_restart_keeps_only_the_interfaces_that_docker_knows(h1);
+    the_interface_from_before_a_restart_does_not_block_its_address(h1);
 
     super::restore::a_change_just_after_a_restore_does_not_hide_it(&hosts);
 }
@@ -111,6 +112,18 @@ fn a_restart_keeps_only_the_interfaces_that_docker_knows(host: &Host) {
     assert!(!link.succeeded(), "{link:?}");
     attach(host, WEB_TO_BRIDGE);
     host.run("ping -c 1 -W 2 10.1.2.3");
+}
+
+/// A busy kernel needs some seconds to remove the namespace of a container. Here an open file delays that.
+fn the_interface_from_before_a_restart_does_not_block_its_address(host: &Host) {
+    host.run(&format!(
+        "exec 3</proc/$(docker inspect -f '{{{{.State.Pid}}}}' web)/ns/net
+         docker restart -t 0 web
+         sleep 2 &
+         exec 3<&-
+         portolan network attach {WEB_TO_BRIDGE}"
+    ));
+    host.run("docker exec web ping -c 1 -W 2 10.1.2.1");
 }
 
 #[track_caller]

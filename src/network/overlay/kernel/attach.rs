@@ -24,7 +24,7 @@ use rtnetlink::packet_route::neighbour::{
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{LinkMacVlan, LinkUnspec, LinkVeth, RouteMessageBuilder};
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::links::{self, LOOPBACK, Link};
 use super::namespaces::{OWN_NAMESPACE, temporary};
@@ -40,6 +40,10 @@ const PROBE: &str = "probe";
 /// Ethernet, an answer takes a few milliseconds, but a new interface may lose packets for some time.
 const PROBES: usize = 20;
 const PROBE_PAUSE: Duration = Duration::from_millis(50);
+/// How long the interface of a container may answer after the container has ended, and the pause between
+/// two questions. It lasts until the agent has closed the namespace and the kernel has removed that.
+const PREDECESSOR_MAX: Duration = Duration::from_secs(8);
+const PREDECESSOR_PAUSE: Duration = Duration::from_millis(300);
 
 /// The setting that makes the kernel pass packets inside bridges to iptables.
 const BRIDGE_FILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
@@ -97,38 +101,64 @@ pub async fn attach(container: &Path, wanted: &Attachment) -> Result<String> {
     let container = Namespace::open(container, visitor.clone())?;
     let name = free_name(&container, wanted).await?;
     let port = Port { host: &host, uplink, kind: &wanted.uplink };
-    if let Some(address) = wanted.address {
-        // A macvlan interface can't ask its own host.
-        if has_address(&mut Netlink::open(&host).await?, address.addr()).await? {
-            let address = address.addr();
-            return Err(refused(format!(
-                "{address} is in use by this host; choose another address"
-            )));
-        }
-        let probe = temporary(&host, visitor).await?;
-        port.create(&probe, PROBE, None).await?;
-        let mut settings = Settings::new(false);
-        settings.add_probe(PROBE);
-        settings.apply(&probe).await?;
-        // Without a table of local addresses, the kernel takes every address for a broadcast.
-        switch_on(&probe, LOOPBACK).await?;
-        switch_on(&probe, PROBE).await?;
-        let owner = owner(&probe, address.addr()).await;
-        remove(&probe, PROBE).await?; // the kernel itself would take some time
-        if let Some(mac) = owner? {
-            let address = address.addr();
-            return Err(refused(format!("{address} is in use by {mac}; choose another address")));
-        }
-    }
+
     // A hardware address that follows from the address stays valid for others on the same Ethernet when
     // a new container takes over the address.
     let mac = wanted.mac.or(wanted.address.map(|address| links::host_mac(address.addr())));
+    if let (Some(address), Some(mac)) = (wanted.address, mac) {
+        require_free(&port, address.addr(), mac, &visitor).await?;
+    }
+
     port.create(&container, &name, mac).await?;
     if let Err(error) = configure(&container, &name, wanted).await {
         remove(&container, &name).await?;
         return Err(error);
     }
     Ok(name)
+}
+
+/// Makes sure that neither the host nor a machine behind `port` has the address.
+async fn require_free(
+    port: &Port<'_>,
+    address: Ipv4Addr,
+    new_mac: [u8; 6],
+    visitor: &Visitor,
+) -> Result<()> {
+    // A macvlan interface can't ask its own host.
+    if has_address(&mut Netlink::open(port.host).await?, address).await? {
+        return Err(refused(format!("{address} is in use by this host; choose another address")));
+    }
+
+    let deadline = Instant::now() + PREDECESSOR_MAX;
+    while let Some(owner) = find_owner(port, address, visitor).await? {
+        // An owner with the same hardware address may be the interface of a container that has just ended.
+        if owner != mac::show(&new_mac) || Instant::now() >= deadline {
+            return Err(refused(format!("{address} is in use by {owner}; choose another address")));
+        }
+        sleep(PREDECESSOR_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Asks for the address from a temporary namespace, and returns the hardware address that answers.
+async fn find_owner(
+    port: &Port<'_>,
+    address: Ipv4Addr,
+    visitor: &Visitor,
+) -> Result<Option<String>> {
+    let probe = temporary(port.host, visitor.clone()).await?;
+    port.create(&probe, PROBE, None).await?;
+    let mut settings = Settings::new(false);
+    settings.add_probe(PROBE);
+    settings.apply(&probe).await?;
+
+    // Without a table of local addresses, the kernel takes every address for a broadcast.
+    switch_on(&probe, LOOPBACK).await?;
+    switch_on(&probe, PROBE).await?;
+
+    let owner = owner(&probe, address).await;
+    remove(&probe, PROBE).await?; // the kernel itself would take some time
+    Ok(owner?)
 }
 
 /// Whether the firewall of this host sees packets inside its bridges too. Docker's rules drop them.
