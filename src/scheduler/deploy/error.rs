@@ -41,6 +41,12 @@ pub enum DeployError {
         printable(other)
     )]
     TwoFormerHosts { project: String, one: String, other: String },
+    #[error(
+        "Docker Compose has changed the project {project} on {}, and that host has not reported it yet. \
+         Run this command again",
+        printable(host)
+    )]
+    FormerHostLate { project: String, host: String },
     #[error("Docker Compose runs the project {project}. Name no service, to take all of it over")]
     PartialTakeOver { project: String },
     #[error(

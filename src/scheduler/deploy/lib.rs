@@ -33,6 +33,7 @@ mod author;
 mod error;
 mod files;
 mod fleet;
+mod former_containers;
 pub mod images;
 mod logs;
 mod pending;

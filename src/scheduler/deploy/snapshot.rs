@@ -14,6 +14,7 @@ use fleet_types::{DataHome, Phase};
 use crate::error::DeployError;
 use crate::files::Files;
 use crate::fleet::Fleet;
+use crate::former_containers::wait_for_reports;
 use crate::images::{self, Keychain, Notice, local_engine};
 use crate::proxies::proxy_variables;
 use crate::translate::{Context, add_side_images, translate};
@@ -99,7 +100,12 @@ impl FleetSnapshot {
     ///
     /// Also if no host is up, except in a dry run, and if it is unclear which host has the project's data.
     pub async fn read_for_deployment(fleet: &Fleet, name: &str, is_dry_run: bool) -> Result<Self> {
-        let snapshot = Self::read(fleet, name).await?;
+        let mut snapshot = Self::read(fleet, name).await?;
+        if snapshot.stored.is_none() {
+            let reread = async || fleet.hosts().await;
+            wait_for_reports(&mut snapshot.hosts, name, fleet, reread).await?;
+        }
+
         let FleetView { hosts, server, .. } = &snapshot.hosts;
         if !is_dry_run && !hosts.values().any(|host| host.is_up) {
             return Err(DeployError::NoHost.into());

@@ -1,5 +1,8 @@
 //! The labels of containers, volumes and networks.
 
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+
 /// The version of Docker Compose whose behaviour Portolan follows.
 pub const REFERENCE_VERSION: &str = "5.5.1";
 
@@ -67,3 +70,19 @@ pub const HOST_INGRESS_ADDRESS: &str = "ingress.address";
 pub const HOST_LOGIN: &str = "portolan.ssh";
 /// The label of a host that `cluster reboot` has drained, and has yet to activate.
 pub const HOST_REBOOT: &str = "portolan.reboot";
+
+/// The project and the service of a container with these labels, unless it is a one-off or no part of a project.
+pub fn compose_service<S: BuildHasher>(
+    labels: &HashMap<String, String, S>,
+) -> Option<(&str, &str)> {
+    if labels.get(COMPOSE_ONE_OFF)? != "False" {
+        return None;
+    }
+    Some((labels.get(COMPOSE_PROJECT)?, labels.get(COMPOSE_SERVICE)?))
+}
+
+/// A container's name among those that the Engine lists. The others are those of links, such as `/web/db`.
+pub fn own_name(names: &[String]) -> &str {
+    let mut names = names.iter().map(|name| name.trim_start_matches('/'));
+    names.find(|name| !name.contains('/')).unwrap_or_default()
+}

@@ -91,14 +91,21 @@ fn take_over(notes: &Project<'_>) {
         "{DOCKER_COMPOSE} up -d
          {DOCKER_COMPOSE} exec -T store sh -c 'for in in named anonymous bound; do echo $in >/$in/file; done'"
     ));
-    notes.wait_for("compose up --dry-run 2>&1 | grep 'notes-client-1 restarts'", seconds(10));
-    notes.shell("docker rename notes-store-1 notes_store_1");
-    notes.wait_for(
-        "{ compose up --dry-run 2>&1 || true; } | grep 'docker rename notes_store_1 notes-store-1'",
-        seconds(10),
-    );
-    notes.shell("docker rename notes_store_1 notes-store-1");
-    notes.wait_for("compose up --dry-run", seconds(10));
+    notes.shell("compose up --dry-run 2>&1 | grep 'notes-client-1 restarts'");
+
+    // Each command follows a change at once, so the host has not reported that change yet.
+    for _ in 0..3 {
+        notes.fails(
+            "docker rename notes-store-1 notes_store_1; compose up --dry-run",
+            &["docker rename notes_store_1 notes-store-1"],
+        );
+        notes.shell("docker rename notes_store_1 notes-store-1; compose up --dry-run");
+    }
+    let plan =
+        notes.shell(&format!("{DOCKER_COMPOSE} rm -sf client >out 2>&1; compose up --dry-run"));
+    assert!(!plan.contains("notes-client-1 restarts"), "{plan:?}");
+    notes.shell(&format!("{DOCKER_COMPOSE} up -d"));
+
     let ids = || notes.shell("docker ps -q").stdout;
     let before = ids();
     notes.fails(

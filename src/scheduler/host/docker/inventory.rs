@@ -75,19 +75,14 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     inventory.routes = overlay::routes().into_keys().collect();
     let mut inspections = Vec::new();
     for container in engine.list(None).await? {
-        let mut all = container.labels.unwrap_or_default();
+        let all = container.labels.unwrap_or_default();
         if all.get(labels::NODE).is_some_and(|id| id == node) {
             continue;
         }
-        // The other names are those of links, such as `/web/db`.
-        let names = container.names.iter().flatten().map(|name| name.trim_start_matches('/'));
-        let name = names.into_iter().find(|name| !name.contains('/')).unwrap_or_default();
-        if let (Some(project), Some(service), Some("False")) = (
-            all.remove(labels::COMPOSE_PROJECT),
-            all.remove(labels::COMPOSE_SERVICE),
-            all.get(labels::COMPOSE_ONE_OFF).map(String::as_str),
-        ) {
-            inventory.foreign_projects.entry(project).or_default().insert(name.to_owned(), service);
+        if let Some((project, service)) = labels::compose_service(&all) {
+            let name = labels::own_name(container.names.as_deref().unwrap_or_default());
+            let containers = inventory.foreign_projects.entry(project.to_owned()).or_default();
+            containers.insert(name.to_owned(), service.to_owned());
         }
         // A container in a loop of restarts keeps its ports, so that the inventory stays the same.
         let has_ports = container.ports.iter().flatten().any(|port| port.public_port.is_some());

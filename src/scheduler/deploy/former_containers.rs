@@ -1,0 +1,208 @@
+//! Makes sure that the fleet knows the containers of Docker Compose before a project's first deployment.
+//!
+//! A host reports them a moment after they change, and a script runs `docker compose up` or `down` right before
+//! our `up`. With an outdated report, `up` would ask to take over containers that are gone, or it would start
+//! the project beside its running containers, without their volumes. So the Engines are asked too. The planner
+//! reads the same reports, and therefore their answers can't simply replace the reports here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use bollard::models::ContainerSummary;
+use bollard::query_parameters::ListContainersOptions;
+use engines::Engines;
+use fleet_types::api::{FleetView, HostView};
+use fleet_types::labels;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::DeployError;
+
+/// How long an Engine may take to list the containers.
+const LIST_MAX: Duration = Duration::from_secs(5);
+/// How long a host may take to report a change, and the pause between two comparisons.
+const REPORT_MAX: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The service of each container, by the container's name.
+type Containers = BTreeMap<String, String>;
+
+/// Renews `fleet` with `reread` until the reports of `project` agree with the Engines.
+///
+/// # Errors
+///
+/// Those of `reread`, and [`DeployError::FormerHostLate`].
+pub(crate) async fn wait_for_reports(
+    fleet: &mut FleetView,
+    project: &str,
+    engines: &dyn Engines,
+    reread: impl AsyncFn() -> Result<FleetView>,
+) -> Result<()> {
+    // A token for single projects takes nothing over.
+    if fleet.is_confined {
+        return Ok(());
+    }
+
+    let deadline = Instant::now() + REPORT_MAX;
+    while let Some(host) = outdated_host(fleet, project, engines).await {
+        if Instant::now() >= deadline {
+            return Err(DeployError::FormerHostLate { project: project.to_owned(), host }.into());
+        }
+        sleep(PAUSE).await;
+        *fleet = reread().await?;
+    }
+    Ok(())
+}
+
+/// Finds a host whose Engine has other containers of the project than the host has reported.
+///
+/// Only the hosts that report the project are asked, and the server, on which the command usually runs. So the work
+/// doesn't grow with the fleet. If an Engine doesn't answer, its report counts.
+async fn outdated_host(fleet: &FleetView, project: &str, engines: &dyn Engines) -> Option<String> {
+    let asked = fleet.hosts.iter().filter(|(name, view)| {
+        let may_have_project =
+            **name == fleet.server || view.host.foreign_projects.contains_key(project);
+        may_have_project && view.is_up && view.host.problem.is_none()
+    });
+    let comparisons = asked.map(async |(name, view)| {
+        let listed = timeout(LIST_MAX, Box::pin(list(engines, name, project))).await.ok()??;
+        let reported = view.host.foreign_projects.get(project).cloned().unwrap_or_default();
+        (of_docker_compose(listed, view) != reported).then(|| name.clone())
+    });
+    join_all(comparisons).await.into_iter().flatten().next()
+}
+
+async fn list(engines: &dyn Engines, host: &str, project: &str) -> Option<Vec<ContainerSummary>> {
+    let label = format!("{}={project}", labels::COMPOSE_PROJECT);
+    let filters = Some([("label".to_owned(), vec![label])].into());
+    let options = ListContainersOptions { all: true, filters, ..Default::default() };
+    engines.connect(host).await.ok()?.list_containers(Some(options)).await.ok()
+}
+
+/// Leaves out the fleet's own containers, as the host does in its report.
+fn of_docker_compose(listed: Vec<ContainerSummary>, view: &HostView) -> Containers {
+    let mut containers = Containers::new();
+    for container in listed {
+        let all = container.labels.unwrap_or_default();
+        if all.get(labels::NODE) == Some(&view.host.id) {
+            continue;
+        }
+        if let Some((_, service)) = labels::compose_service(&all) {
+            let name = labels::own_name(container.names.as_deref().unwrap_or_default());
+            containers.insert(name.to_owned(), service.to_owned());
+        }
+    }
+    containers
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::convert::Infallible;
+
+    use base::lifecycle::Tasks;
+    use bytes::Bytes;
+    use engines::tunnel::engine_client;
+    use futures::future::BoxFuture;
+    use http_body_util::Full;
+    use hyper::{Request, Response};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Only the Engine of this host answers, with these containers.
+    struct OneEngine(&'static str, Value, Tasks);
+
+    impl Engines for OneEngine {
+        fn connect<'a>(
+            &'a self,
+            host: &'a str,
+        ) -> BoxFuture<'a, Result<bollard::Docker, bollard::errors::Error>> {
+            let status = if host == self.0 { 200 } else { 500 };
+            let containers = self.1.clone();
+            let service = hyper::service::service_fn(move |request: Request<_>| {
+                let is_list = request.uri().path().ends_with("/containers/json");
+                let body = if is_list { containers.clone() } else { json!({"ApiVersion": "1.45"}) };
+                let body = Full::new(Bytes::from(body.to_string()));
+                let response = Response::builder().status(status).body(body).unwrap();
+                std::future::ready(Ok::<_, Infallible>(response))
+            });
+            let tasks = self.2.clone();
+            Box::pin(engine_client(&self.2, move || {
+                let (client, server) = tokio::io::duplex(4096);
+                let server = hyper_util::rt::TokioIo::new(server);
+                let http = hyper::server::conn::http1::Builder::new();
+                let connection = http.serve_connection(server, service.clone());
+                tasks.spawn(async { drop(connection.await) });
+                std::future::ready(Ok(client))
+            }))
+        }
+    }
+
+    fn container(name: &str, one_off: &str, node: &str) -> Value {
+        json!({"Names": ["/web/link", format!("/{name}")], "Labels": {
+            labels::COMPOSE_PROJECT: "shop", labels::COMPOSE_SERVICE: "db",
+            labels::COMPOSE_ONE_OFF: one_off, labels::NODE: node}})
+    }
+
+    /// A fleet whose server is `h1`, and in which `host` reports these containers.
+    fn fleet(host: &str, names: &[&str]) -> FleetView {
+        let mut fleet = FleetView { server: "h1".to_owned(), ..FleetView::default() };
+        for name in ["h1", "h2"] {
+            let mut view = HostView { is_up: true, ..HostView::default() };
+            view.host.id = format!("id-{name}");
+            if name == host && !names.is_empty() {
+                let containers = names.iter().map(|name| ((*name).to_owned(), "db".to_owned()));
+                view.host.foreign_projects.insert("shop".to_owned(), containers.collect());
+            }
+            fleet.hosts.insert(name.to_owned(), view);
+        }
+        fleet
+    }
+
+    /// The report changes from `before` to `after` at its third reading. Returns the number of readings.
+    async fn readings(engine: &OneEngine, before: FleetView, after: &FleetView) -> Result<u32> {
+        let count = Cell::new(0);
+        let reread = async || {
+            count.set(count.get() + 1);
+            Ok(if count.get() < 3 { before.clone() } else { after.clone() })
+        };
+        let mut fleet = before.clone();
+        wait_for_reports(&mut fleet, "shop", engine, reread).await?;
+        assert_eq!(&fleet, after);
+        Ok(count.get())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deployment_waits_until_a_host_has_reported_what_docker_compose_has_done() {
+        let running = json!([container("shop-db-1", "False", "")]);
+        for (what, host, listed, before, after) in [
+            ("down", "h2", json!([]), &["shop-db-1"][..], &[][..]),
+            ("up", "h1", running.clone(), &[], &["shop-db-1"]),
+            ("rename", "h2", running, &["shop_db_1"], &["shop-db-1"]),
+        ] {
+            let engine = OneEngine(host, listed, Tasks::new());
+            let count = readings(&engine, fleet(host, before), &fleet(host, after)).await;
+            assert_eq!(count.unwrap(), 3, "{what}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn own_containers_one_offs_and_silent_engines_cause_no_wait() {
+        let listed =
+            json!([container("shop-db-1", "False", "id-h1"), container("shop-db-run", "True", "")]);
+        let engine = OneEngine("h1", listed, Tasks::new());
+        let reported = fleet("h2", &["shop-db-1"]);
+        assert_eq!(readings(&engine, reported.clone(), &reported).await.unwrap(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_report_that_stays_outdated_stops_the_deployment() {
+        let engine = OneEngine("h1", json!([container("shop-db-1", "False", "")]), Tasks::new());
+        let error = readings(&engine, fleet("h1", &[]), &fleet("h1", &[])).await.unwrap_err();
+        let expected =
+            DeployError::FormerHostLate { project: "shop".to_owned(), host: "h1".to_owned() };
+        assert_eq!(error.downcast_ref(), Some(&expected));
+    }
+}
