@@ -99,17 +99,13 @@ fn of_docker_compose(listed: Vec<ContainerSummary>, view: &HostView) -> Containe
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::convert::Infallible;
 
     use base::lifecycle::Tasks;
-    use bytes::Bytes;
-    use engines::tunnel::engine_client;
     use futures::future::BoxFuture;
-    use http_body_util::Full;
-    use hyper::{Request, Response};
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::fake_engine;
 
     /// Only the Engine of this host answers, with these containers.
     struct OneEngine(&'static str, Value, Tasks);
@@ -119,24 +115,13 @@ mod tests {
             &'a self,
             host: &'a str,
         ) -> BoxFuture<'a, Result<bollard::Docker, bollard::errors::Error>> {
-            let status = if host == self.0 { 200 } else { 500 };
+            let answers = host == self.0;
             let containers = self.1.clone();
-            let service = hyper::service::service_fn(move |request: Request<_>| {
-                let is_list = request.uri().path().ends_with("/containers/json");
+            fake_engine::connect(&self.2, move |path| {
+                let is_list = path.ends_with("/containers/json");
                 let body = if is_list { containers.clone() } else { json!({"ApiVersion": "1.45"}) };
-                let body = Full::new(Bytes::from(body.to_string()));
-                let response = Response::builder().status(status).body(body).unwrap();
-                std::future::ready(Ok::<_, Infallible>(response))
-            });
-            let tasks = self.2.clone();
-            Box::pin(engine_client(&self.2, move || {
-                let (client, server) = tokio::io::duplex(4096);
-                let server = hyper_util::rt::TokioIo::new(server);
-                let http = hyper::server::conn::http1::Builder::new();
-                let connection = http.serve_connection(server, service.clone());
-                tasks.spawn(async { drop(connection.await) });
-                std::future::ready(Ok(client))
-            }))
+                answers.then_some(body)
+            })
         }
     }
 

@@ -31,6 +31,8 @@
 
 mod author;
 mod error;
+#[cfg(test)]
+mod fake_engine;
 mod files;
 mod fleet;
 mod former_containers;

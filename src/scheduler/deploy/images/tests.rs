@@ -1,19 +1,15 @@
 //! Tests which image a dry run of `up` chooses, against Engines that only answer questions.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 
 use base::lifecycle::Tasks;
 use bollard::Docker;
-use bytes::Bytes;
 use engines::Engines;
-use engines::tunnel::{Socket, engine_client};
+use engines::tunnel::Socket;
 use fleet_types::api::{FleetView, HostView};
 use fleet_types::{Image, Platform};
 use futures::future::BoxFuture;
-use http_body_util::Full;
-use hyper::{Method, Request, Response};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -23,6 +19,7 @@ use super::holds::{HOLD_INTERVAL, keep_holding};
 use super::options::Rebuild::{IfNeeded, Never};
 use super::options::{Options, Rebuild};
 use super::resolve::{Origin, resolve};
+use crate::fake_engine;
 
 /// Each word of the text, such as `h1:2`, says that the name `shop-web` on an Engine points at an
 /// image. An image is one digit, which is also the second in which it was built. `h1:(2)` has no name,
@@ -77,22 +74,8 @@ impl Engines for Fakes {
         host: &'a str,
     ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
         self.2.lock().push(host.to_owned());
-        let (images, tasks, host) = (self.0, self.1.clone(), host.to_owned());
-        let service = hyper::service::service_fn(move |request: Request<_>| {
-            assert_eq!(request.method(), Method::GET, "a dry run changes nothing");
-            let body = answer(images, &host, request.uri().path());
-            let response = Response::builder().status(if body.is_some() { 200 } else { 404 });
-            let body = Full::new(Bytes::from(body.unwrap_or_default().to_string()));
-            std::future::ready(Ok::<_, Infallible>(response.body(body).unwrap()))
-        });
-        Box::pin(engine_client(&self.1, move || {
-            let (client, server) = tokio::io::duplex(4096);
-            let server = hyper_util::rt::TokioIo::new(server);
-            let http = hyper::server::conn::http1::Builder::new();
-            let connection = http.serve_connection(server, service.clone());
-            tasks.spawn(async { drop(connection.await) });
-            std::future::ready(Ok(client))
-        }))
+        let (images, host) = (self.0, host.to_owned());
+        fake_engine::connect(&self.1, move |path| answer(images, &host, path))
     }
 }
 
