@@ -14,13 +14,15 @@ use bollard::query_parameters::ListContainersOptions;
 use engines::Engines;
 use fleet_types::api::{FleetView, HostView};
 use fleet_types::labels;
-use futures::future::join_all;
+use futures::stream::{self, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::DeployError;
 
 /// How long an Engine may take to list the containers.
 const LIST_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of Engines that are asked at the same time.
+const LISTS_MAX: usize = 32;
 /// How long a host may take to report a change, and the pause between two comparisons.
 const REPORT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -44,33 +46,43 @@ pub(crate) async fn wait_for_reports(
         return Ok(());
     }
 
+    // Any host may have got the containers a moment ago, so all are asked once.
     let deadline = Instant::now() + REPORT_MAX;
-    while let Some(host) = outdated_host(fleet, project, engines).await {
+    let mut asked: Vec<_> = fleet.hosts.keys().cloned().collect();
+    loop {
+        asked = outdated_hosts(fleet, asked, project, engines).await;
+        let Some(host) = asked.first() else { return Ok(()) };
         if Instant::now() >= deadline {
-            return Err(DeployError::FormerHostLate { project: project.to_owned(), host }.into());
+            let project = project.to_owned();
+            return Err(DeployError::FormerHostLate { project, host: host.clone() }.into());
         }
+
         sleep(PAUSE).await;
         *fleet = reread().await?;
     }
-    Ok(())
 }
 
-/// Finds a host whose Engine has other containers of the project than the host has reported.
+/// Returns those of `hosts` whose Engines have other containers of the project than they have reported.
 ///
-/// Only the hosts that report the project are asked, and the server, on which the command usually runs. So the work
-/// doesn't grow with the fleet. If an Engine doesn't answer, its report counts.
-async fn outdated_host(fleet: &FleetView, project: &str, engines: &dyn Engines) -> Option<String> {
-    let asked = fleet.hosts.iter().filter(|(name, view)| {
-        let may_have_project =
-            **name == fleet.server || view.host.foreign_projects.contains_key(project);
-        may_have_project && view.is_up && view.host.problem.is_none()
-    });
-    let comparisons = asked.map(async |(name, view)| {
-        let listed = timeout(LIST_MAX, Box::pin(list(engines, name, project))).await.ok()??;
+/// If an Engine doesn't answer, the report of its host counts.
+async fn outdated_hosts(
+    fleet: &FleetView,
+    hosts: Vec<String>,
+    project: &str,
+    engines: &dyn Engines,
+) -> Vec<String> {
+    let comparisons = stream::iter(hosts).map(async |name| {
+        let view = fleet.hosts.get(&name)?;
+        if !view.is_up || view.host.is_away || view.host.problem.is_some() {
+            return None;
+        }
+
+        let listed = timeout(LIST_MAX, Box::pin(list(engines, &name, project))).await.ok()??;
         let reported = view.host.foreign_projects.get(project).cloned().unwrap_or_default();
-        (of_docker_compose(listed, view) != reported).then(|| name.clone())
+        (of_docker_compose(listed, view) != reported).then_some(name)
     });
-    join_all(comparisons).await.into_iter().flatten().next()
+    let outdated: Vec<_> = comparisons.buffer_unordered(LISTS_MAX).collect().await;
+    outdated.into_iter().flatten().collect()
 }
 
 async fn list(engines: &dyn Engines, host: &str, project: &str) -> Option<Vec<ContainerSummary>> {
@@ -165,6 +177,7 @@ mod tests {
         for (what, host, listed, before, after) in [
             ("down", "h2", json!([]), &["shop-db-1"][..], &[][..]),
             ("up", "h1", running.clone(), &[], &["shop-db-1"]),
+            ("up on a host that is no server", "h2", running.clone(), &[], &["shop-db-1"]),
             ("rename", "h2", running, &["shop_db_1"], &["shop-db-1"]),
         ] {
             let engine = OneEngine(host, listed, Tasks::new());

@@ -17,6 +17,14 @@ services:
   client: {image: 'box:1', command: sleep 1000, init: true, depends_on: [store]}
 volumes: {named: {}}
 ";
+const STARTING: &str = "
+services:
+  web:
+    image: box:1
+    command: sleep 1000
+    stop_signal: KILL
+    post_start: [{command: [sh, -c, 'touch /hooked; until [ -e /go ]; do sleep 0.1; done']}]
+";
 const BROKEN: &str = "
 services:
   sick:
@@ -43,7 +51,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     let notes = Project::new(host, "notes", NOTES);
     notes.wait_for("compose up --dry-run", seconds(30));
     plan_real_projects(host);
-    take_over(&notes);
+    take_over(host, &notes);
     assert!(
         !host
             .run("portolan snapshot save /run/all.snap; zcat /run/all.snap | strings")
@@ -83,7 +91,7 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     super::outcome::all_clients_have_the_same_outcome(host);
 }
 
-fn take_over(notes: &Project<'_>) {
+fn take_over(host: &Host, notes: &Project<'_>) {
     if !notes.try_shell(&format!("test -x {DOCKER_COMPOSE}")).succeeded() {
         return skip("taking over", "there is no Docker Compose yet: run 'tests/peers/get'");
     }
@@ -92,19 +100,7 @@ fn take_over(notes: &Project<'_>) {
          {DOCKER_COMPOSE} exec -T store sh -c 'for in in named anonymous bound; do echo $in >/$in/file; done'"
     ));
     notes.shell("compose up --dry-run 2>&1 | grep 'notes-client-1 restarts'");
-
-    // Each command follows a change at once, so the host has not reported that change yet.
-    for _ in 0..3 {
-        notes.fails(
-            "docker rename notes-store-1 notes_store_1; compose up --dry-run",
-            &["docker rename notes_store_1 notes-store-1"],
-        );
-        notes.shell("docker rename notes_store_1 notes-store-1; compose up --dry-run");
-    }
-    let plan =
-        notes.shell(&format!("{DOCKER_COMPOSE} rm -sf client >out 2>&1; compose up --dry-run"));
-    assert!(!plan.contains("notes-client-1 restarts"), "{plan:?}");
-    notes.shell(&format!("{DOCKER_COMPOSE} up -d"));
+    up_waits_for_a_late_report(host, notes);
 
     let ids = || notes.shell("docker ps -q").stdout;
     let before = ids();
@@ -128,6 +124,26 @@ fn take_over(notes: &Project<'_>) {
         "anonymous"
     );
     assert_eq!(notes.shell("docker ps -aq | wc -l").stdout, "2");
+}
+
+/// Each `up` follows at once on a change of Docker Compose's containers.
+fn up_waits_for_a_late_report(host: &Host, notes: &Project<'_>) {
+    // A host delays its reports while one of its containers is starting.
+    let starting = Project::new(host, "starting", STARTING);
+    starting.shell("portolan compose up -d >out 2>&1 &");
+    starting.wait_for("docker exec starting-web-1 test -e /hooked", seconds(30));
+
+    notes.fails(
+        "docker rename notes-store-1 notes_store_1; compose up --dry-run",
+        &["docker rename notes_store_1 notes-store-1"],
+    );
+    notes.shell("docker rename notes_store_1 notes-store-1; compose up --dry-run");
+    let plan = notes.shell("docker rm -f notes-client-1; compose up --dry-run");
+    assert!(!plan.contains("notes-client-1 restarts"), "{plan:?}");
+    let plan = notes.shell(&format!("{DOCKER_COMPOSE} up -d; compose up --dry-run"));
+    assert!(plan.contains("notes-client-1 restarts"), "{plan:?}");
+
+    starting.shell("docker exec starting-web-1 touch /go; compose up -d; compose down");
 }
 
 /// Each project gets a plan, or a message that says what is missing.
