@@ -26,10 +26,11 @@ services:
   hungry: {<<: *base, restart: always, mem_limit: 16m, memswap_limit: 16m, command: "sh -c '${HUNGRY:-sleep 1000}'"}
   job: {<<: *base, command: "sh -c '${JOB:-true}'"}
 "#;
-/// The containers fail when a file appears, which is after their deployment.
+/// The containers fail when a file appears, which is after their deployment. None deletes the file, because `docker cp`
+/// still sets its owner then. The hungry one fails only once.
 const FAULTS: &str = "
-    wait='until [ -e /go ]; do sleep 0.1; done'
-    export LOOPING=\"$wait; exit 1\" HUNGRY=\"$wait; rm /go; exec tail /dev/zero\" JOB=\"$wait; exit 3\"";
+    wait='until [ -e /go ] && [ ! -e /done ]; do sleep 0.1; done'
+    export LOOPING=\"$wait; exit 1\" HUNGRY=\"$wait; touch /done; exec tail /dev/zero\" JOB=\"$wait; exit 3\"";
 const WEB: &str = "
 services:
   web:
