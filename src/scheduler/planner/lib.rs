@@ -28,11 +28,10 @@
 //! - **A name has one container**, except on a host that is lost, and while a new one takes over from an old one. A
 //!   singleton has one even then, and so has a service with storage, unless it asks to start first.
 
-pub mod backups;
 mod check;
 pub mod commands;
 mod feasibility;
-mod mounts;
+pub mod mounts;
 mod plan;
 mod reasons;
 pub mod snapshots;
@@ -48,5 +47,7 @@ pub mod what_if;
 
 pub use check::{Violation, check};
 pub use feasibility::{check_feasible, may_be_infeasible};
-pub use plan::{Plan, Slowdown, User, dry_run, find_losses, log_transfer, plan, users};
+pub use plan::{
+    Plan, Slowdown, User, check_destination, dry_run, find_losses, log_transfer, plan, users,
+};
 pub use reasons::WhyWait;

@@ -20,12 +20,15 @@ const OF_SYSTEM: [&str; 8] = [
     "/usr/share/zoneinfo",
 ];
 
-pub(crate) fn needs_home(service: &Service) -> bool {
+/// Whether a service can run only on the home host of its project.
+#[must_use]
+pub fn needs_home(service: &Service) -> bool {
     service.placement.home.is_some() && !service.is_global
 }
 
 /// The folder to which a volume with these options is bound.
-pub(crate) fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
+#[must_use]
+pub fn folder_of(options: &BTreeMap<String, String>) -> Option<&str> {
     let is_bound = options.get("o").is_some_and(|flags| flags.contains("bind"));
     options.get("device").map(String::as_str).filter(|_| is_bound)
 }

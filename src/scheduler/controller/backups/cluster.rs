@@ -122,7 +122,7 @@ impl Backups {
     /// The same before anything is added or deleted.
     async fn undamaged_snapshots(&self, state: &State, restic: &Restic) -> Result<Vec<Snapshot>> {
         if state.backups.settings.history().damage.is_some() {
-            return Err(failure(planner::backups::NoPlace::Damaged));
+            return Err(failure(backup_planner::NoPlace::Damaged));
         }
         self.compare_cluster(state, restic).await
     }
@@ -297,7 +297,7 @@ impl Backups {
         });
         let states: Vec<_> = states.collect();
         let keep = KEEP.map(|(period, count)| (period.to_owned(), count)).into();
-        let expired = planner::backups::expired(&states, &keep, records.state.now);
+        let expired = backup_planner::expired(&states, &keep, records.state.now);
         let mut is_spare =
             |tag: &String| is_saved && tag.contains('=') && needed.remove(tag).is_none();
         let spare =

@@ -1,11 +1,11 @@
-//! The server's work for a service whose copies have their own volumes. [`planner::backups`] explains its restore.
+//! The server's work for a service whose copies have their own volumes. [`backup_planner`] explains its restore.
 
 use std::collections::BTreeMap;
 
+use backup_planner::{outdated_keys, start_from_copy};
 use engines::backups::{Result, failure};
 use fleet_types::State;
 use fleet_types::backups::copies_to_save;
-use planner::backups::{outdated_keys, start_from_copy};
 
 use super::handle::Backups;
 use crate::project_store::set_keys_aside;

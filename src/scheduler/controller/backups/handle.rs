@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use backup_planner::{NoRestore, parts};
 use client::{Raw, Record, StoreError, Stored};
 use engines::Engines;
 use engines::backups::{Result, ServiceData, failure};
 use fleet_types::backups::deployed;
 use fleet_types::template::Template;
 use fleet_types::{State, keys, labels};
-use planner::backups::{NoRestore, parts};
 
 use crate::admin::Admin;
 use crate::store;

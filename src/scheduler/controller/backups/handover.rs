@@ -1,12 +1,12 @@
 //! Copies the repositories that a host keeps to other hosts, before it is removed.
 
+use backup_planner::new_place;
 use engines::backups::{Request, Result};
 use engines::volumes::{self, receive};
 use fleet_types::State;
 use fleet_types::backups::{
     Handover, Machine, Place, REPOSITORY, RepositoryRecord, SERVICE, ServiceRecord,
 };
-use planner::backups::new_place;
 
 use super::handle::Backups;
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use backup_planner::has_last;
 use engines::backups::{Fault, Result};
 use fleet_types::State;
 use fleet_types::backups::{Machine, Part, Place, Saved, deployed, host_of};
-use planner::backups::has_last;
 
 use super::handle::Backups;
 

@@ -1,16 +1,16 @@
-//! Brings the services of lost hosts back. [`planner::backups`] decides how.
+//! Brings the services of lost hosts back. [`backup_planner`] decides how.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup_planner::{Loss, Recovery, by_id, consequences, losses, select};
 use base::time;
 use client::{Collection, Operation, Raw, Record};
 use engines::backups::{Result, ServiceData, failure};
 use engines::volumes::{PathFacts, PathRequest, Remote};
 use fleet_types::backups::{Choice, Machine, Recovered, RestoreRequest, RestoreStep, Saved, size};
 use fleet_types::{State, keys};
-use planner::backups::{Loss, Recovery, by_id, consequences, losses, select};
 use tokio::time::sleep;
 
 use super::handle::{Backups, Records};
@@ -218,7 +218,7 @@ impl Backups {
             let lost: BTreeSet<_> = lost
                 .iter()
                 .flat_map(|loss| &loss.services)
-                .map(planner::backups::LostService::name)
+                .map(backup_planner::LostService::name)
                 .collect();
             if loss.services.iter().any(|service| !lost.contains(&service.name())) {
                 return Err(failure("it has got other data meanwhile, and keeps that"));

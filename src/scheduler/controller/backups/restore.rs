@@ -1,4 +1,4 @@
-//! Plans a restore, and carries the plan out. [`planner::backups`] decides what it does.
+//! Plans a restore, and carries the plan out. [`backup_planner`] decides what it does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder};
@@ -6,10 +6,10 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use backup_planner::{Restorer, parts};
 use engines::backups::{Repository, Result, ServiceData, Work, content, failure, name_in_snapshot};
 use fleet_types::State;
 use fleet_types::backups::{Choice, RestorePlan, RestoreRequest, RestoreStep, size};
-use planner::backups::{Restorer, parts};
 
 use super::handle::{Backups, Records};
 use super::listing::{Listings, of_project, sharing};

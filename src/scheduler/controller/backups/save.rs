@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use backup_planner::{NoRestore, choose_place, expired, is_of_last_moment, new_place, next_number};
 use base::model::Feature;
 use base::time;
 use engines::backups::{BackupError, Fault, Order, Result, Work, failure};
@@ -11,9 +12,6 @@ use fleet_types::backups::{
     copies_to_save, deployed, saving_host,
 };
 use futures::future::join_all;
-use planner::backups::{
-    NoRestore, choose_place, expired, is_of_last_moment, new_place, next_number,
-};
 
 use super::handle::{Backups, Records};
 use super::listing::Listings;

@@ -19,7 +19,7 @@ use fleet_types::backups::{
 };
 use fleet_types::template::Template;
 use fleet_types::{SLOT, Service, State};
-use planner::backups::{mounted_parts, mounted_paths};
+use planner::mounts::{mounted_parts, mounted_paths};
 use serde_json::{Value, json};
 
 use super::handle::{Backups, Records};

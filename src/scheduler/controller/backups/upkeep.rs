@@ -7,13 +7,13 @@
 //! A repair writes the repository's index anew, and begins a new repository if that is not enough. Either way it then makes new
 //! backups. The intact backups in a damaged repository can still be restored by their IDs.
 
+use backup_planner::missing;
 use engines::backups::{Fault, Result, Work, failure};
 use fleet_types::State;
 use fleet_types::backups::{
     ATTEMPTS, History, Place, REPOSITORY, RepositoryRecord, SERVICE, Saved, ServiceRecord, Task,
     saving_host,
 };
-use planner::backups::missing;
 
 use super::commands::Outcomes;
 use super::handle::Backups;
@@ -156,7 +156,7 @@ impl Backups {
     /// `backup rm`.
     pub(super) async fn remove_backup(&self, state: &State, name: &str, id: &str) -> Result {
         let mut found = Listings::new(self).of(state, &[name.to_owned()].into()).await;
-        let saved = planner::backups::by_id(&found.all, id, name).map_err(failure)?.clone();
+        let saved = backup_planner::by_id(&found.all, id, name).map_err(failure)?.clone();
         require_writable(state, &saved.place)?;
         found.all.retain(|other| other.id != saved.id);
         if state

@@ -70,5 +70,5 @@ pub use planner::plan;
 pub(crate) use standby::{check_standby_host, have_users_stopped, stopping_time};
 pub(crate) use standby_delay::{Delay, delay_of_move, has_transfer, wants_move};
 pub(crate) use view::mix;
-pub use volumes::{User, log_transfer, users};
+pub use volumes::{User, check_destination, log_transfer, users};
 pub(crate) use volumes::{can_refill, check_host, companions, have_stopped};

@@ -218,6 +218,18 @@ pub(crate) fn can_refill(
     })
 }
 
+/// Checks that the services of a transfer can run on its new host.
+///
+/// # Errors
+///
+/// The reason why one of them can't.
+pub fn check_destination<'a>(
+    state: &'a State,
+    transfer: &'a Transfer,
+) -> Result<(), impl std::error::Error + use<'a>> {
+    check_host(state, transfer)
+}
+
 /// Checks that the users of a transfer's volumes, and all that stay with them, can run on its new host.
 pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result<(), Misfit<'a>> {
     let Some((to, _)) = state.hosts.get_key_value(&transfer.to) else {

@@ -1,8 +1,5 @@
 //! Scenarios of the planner.
 
-mod backup_copies;
-mod backup_histories;
-mod backups;
 mod conversions;
 mod copy_volumes;
 mod creating;

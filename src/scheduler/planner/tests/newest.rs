@@ -6,7 +6,6 @@ use fleet_types::{Health, Phase, Role, Wanted};
 use serde_json::{Value, json};
 
 use super::copy_volumes::{database, places};
-use crate::backups::start_from_copy;
 use crate::plan::plan;
 use crate::testing::Fleet;
 
@@ -276,14 +275,6 @@ fn a_replica_on_a_living_host_is_refilled_and_the_primary_never() {
     fleet.settle();
     assert_eq!(fleet.ordered(Wanted::Run), ["db-2"]);
     assert!(places(&fleet)[&2] == host && !is_superseded(&fleet, 2));
-}
-
-#[test]
-fn the_restored_copy_is_the_newest() {
-    let mut fleet = deployed();
-    fleet.change(&Change::Stop([].into()));
-    start_from_copy(&mut fleet.state, "p/db", 1);
-    assert_eq!(newest(&fleet), Some(1));
 }
 
 /// Copy 3 was away while copy 1 took over, and is back. Each word is a change, and a plan follows it.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use backup_planner::start_from_copy;
 use base::limits::BACKUP_PART_BYTES;
 use base::model::{Answer, KvEntry, Query, ReadOptions, SCHEDULER_PREFIX};
 use base::time;
@@ -9,7 +10,6 @@ use client::{Collection, Outcome, Raw};
 use fleet_types::backups::{DataCopy, copy_to_restore};
 use fleet_types::volumes::{self, Intent, Step, VolumeChange};
 use fleet_types::{State, VolumePattern, keys};
-use planner::backups::start_from_copy;
 use tokio::time::sleep;
 
 use super::super::project::{PROJECT, VOLUME};

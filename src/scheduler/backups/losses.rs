@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use fleet_types::backups::{Machine, Part, copy_to_restore};
 use fleet_types::template::Template;
 use fleet_types::{OwnData, Project, State};
-
-use crate::mounts::{folder_of, mounted_paths, needs_home};
+use planner::mounts::{folder_of, mounted_paths, needs_home};
 
 /// The named volumes and the writable paths of a service. None is inside another. Only its host knows its anonymous volumes.
 pub fn parts(template: &Template) -> BTreeSet<Part> {

@@ -1,15 +1,16 @@
 //! Backups and restores of a service whose copies have their own volumes.
 
+use fleet_types::api::Change;
 use fleet_types::backups::{
     Machine, Method, NoCopy, Part, RestorePlan, RestoreRequest, Saved, copies_to_save,
     last_of_volume,
 };
 use fleet_types::template::Template;
 use fleet_types::{Health, Role, Service, State};
+use planner::testing::Fleet;
 use serde_json::json;
 
-use crate::backups::{NoRestore, Recovery, Restorer, losses, start_from_copy};
-use crate::testing::Fleet;
+use crate::{NoRestore, Recovery, Restorer, losses, start_from_copy};
 
 const PATTERN: &str = "data-{{.Task.Slot}}";
 
@@ -142,4 +143,18 @@ fn a_service_is_recovered_only_when_its_last_copy_is_lost() {
     assert_eq!(state.transfers.leftovers.len(), 3);
     assert_eq!(db(&mut state).restored_copy, Some(1));
     assert!(lost(&state).is_none());
+}
+
+#[test]
+fn the_restored_copy_is_the_newest() {
+    let mut fleet = replicating();
+    fleet.report("p-db-3").role = Some(Role::Primary { term: 10 });
+    fleet.settle();
+    fleet.change(&Change::Stop([].into()));
+    let service = db(&mut fleet.state).clone();
+    assert_eq!(fleet.state.data_of(&service).newest(), Some(3));
+
+    start_from_copy(&mut fleet.state, "p/db", 1);
+    let service = db(&mut fleet.state).clone();
+    assert_eq!(fleet.state.data_of(&service).newest(), Some(1));
 }

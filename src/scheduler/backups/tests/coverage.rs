@@ -4,9 +4,8 @@ use fleet_types::State;
 use fleet_types::backups::{
     Machine, Part, Place, Saved, ServiceRecord, jobs, last_of_volume, notes,
 };
+use planner::testing::Fleet;
 use serde_json::json;
-
-use crate::testing::Fleet;
 
 /// A service on h1 with two volumes, of which h2 keeps a backup of one.
 fn backed_up() -> State {

@@ -1,4 +1,4 @@
-//! Decides all about the backups of services. [`fleet_types::backups`] explains them.
+//! Decides all about the backups of services, without any I/O. [`fleet_types::backups`] explains them.
 //!
 //! `repositories` says where a backup goes and which ones are missing, and `retention` which ones are deleted. `selection`
 //! chooses the backups for a restore, and `restore` makes its plan. `copies` adds what a replicating service needs.
@@ -13,6 +13,8 @@ mod repositories;
 mod restore;
 mod retention;
 mod selection;
+#[cfg(test)]
+mod tests;
 
 pub use copies::{consequences, outdated_keys, start_from_copy};
 pub use losses::{Loss, LostService, losses, parts};
@@ -21,5 +23,3 @@ pub use repositories::{NoPlace, choose_place, has_last, missing, new_place, next
 pub use restore::Restorer;
 pub use retention::{expired, is_of_last_moment};
 pub use selection::{NoRestore, by_id, select};
-
-pub use crate::mounts::{MountedPart, mounted_parts, mounted_paths};

@@ -9,10 +9,10 @@ use fleet_types::backups::{
 };
 use fleet_types::template::{NamedVolume, Template};
 use fleet_types::{Host, Service, State};
+use planner::testing::{Fleet, MIDNIGHT};
 use serde_json::json;
 
-use crate::backups::{NoRestore, Restorer, choose_place, expired, missing, next_number, select};
-use crate::testing::{Fleet, MIDNIGHT};
+use crate::{NoRestore, Restorer, choose_place, expired, missing, next_number, select};
 
 const SEEDS: u64 = 200;
 const STEPS: usize = 60;

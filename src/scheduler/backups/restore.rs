@@ -16,11 +16,11 @@ use fleet_types::backups::{
     host_of,
 };
 use fleet_types::template::Template;
+use planner::mounts::{MountedPart, mounted_parts, mounted_paths};
 
 use super::copies::consequences;
 use super::losses::parts;
 use super::selection::{NoRestore, by_id, select};
-use crate::mounts::{MountedPart, mounted_parts, mounted_paths};
 
 /// What the plan of a restore follows from.
 #[derive(Debug)]

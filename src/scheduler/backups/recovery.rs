@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::backups::{Machine, Part, Recovered, Saved};
 use fleet_types::volumes::Transfer;
 use fleet_types::{Goal, OwnData, State, VolumeHost};
+use planner::check_destination;
+use planner::commands::Refusal;
 
 use super::copies::start_from_copy;
 use super::losses::{Loss, LostService};
-use crate::commands::{Refusal, refuse};
-use crate::plan::check_host;
 
 /// How the services of one [`Loss`] come back.
 #[derive(Clone, Debug)]
@@ -159,13 +159,13 @@ impl<'a> Recovery<'a> {
                 to: host.name.clone(),
                 ..Transfer::default()
             };
-            match check_host(&after, &transfer) {
+            match check_destination(&after, &transfer) {
                 Ok(()) => fitting.push(host),
                 Err(misfit) => why = misfit.to_string(),
             }
         }
         fitting.sort_by_cached_key(|host| self.rank(state, &host.name));
-        if fitting.is_empty() { refuse(why) } else { Ok(fitting) }
+        if fitting.is_empty() { Err(Refusal::Invalid(why)) } else { Ok(fitting) }
     }
 
     /// First comes the host with the volumes of an interrupted attempt, then the home host, a server, and the emptiest.
@@ -299,11 +299,11 @@ impl<'a> Recovery<'a> {
 mod tests {
     use fleet_types::backups::Choice;
     use fleet_types::template::Template;
+    use planner::testing::Fleet;
     use serde_json::json;
 
     use super::*;
-    use crate::backups::{losses, select};
-    use crate::testing::Fleet;
+    use crate::{losses, select};
 
     fn saved(time: u64, paths: &[&str]) -> Saved {
         Saved {

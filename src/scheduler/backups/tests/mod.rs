@@ -1,0 +1,5 @@
+//! Scenarios of backups and restores.
+
+mod copies;
+mod coverage;
+mod histories;
