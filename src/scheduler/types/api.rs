@@ -114,6 +114,10 @@ pub struct Deployment {
     /// still finds their containers.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub removed_first: BTreeSet<String>,
+    /// The networks that are created anew if their subnets differ. The sender stops their containers first. An earlier
+    /// server ignores this, and refuses such a deployment.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub renewed_networks: BTreeSet<String>,
     /// For a dry run: whether the sender first takes the data along where `x-per-copy` has changed (`--convert`).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub converts: bool,

@@ -53,6 +53,8 @@ pub const MOUNTS: &str = "portolan.mounts";
 pub const EARLY_CHECK: &str = "portolan.early-check";
 /// Marks a volume that was created from its definition in a Compose file.
 pub const DECLARED: &str = "portolan.declared";
+/// Marks such a volume if the release that created it notices a change of its labels.
+pub const LABELS_DECLARED: &str = "portolan.labels-declared";
 /// Marks a container whose health check has a start period only in order to begin early.
 pub const ADDED_START_PERIOD: &str = "portolan.added-start-period";
 /// Marks a container whose service has `pre_start`.

@@ -21,6 +21,9 @@ pub const SINGLETON_PATIENCE: Duration = Duration::from_secs(10);
 /// host's patience twice and 5 s between, for an agent that has crashed and started again. The lease lasts
 /// for 6 s of these 25 s, and one more second is left for the Engine.
 pub const SINGLETON_DELAY: Duration = Duration::from_secs(20);
+/// How long the commands of `post_start` or of `pre_stop` may take together. Docker Compose has no limit, but there a
+/// user watches the command. Here a hook that hangs would block its container for ever.
+pub const HOOK_MAX: Duration = Duration::from_hours(1);
 /// The pause after the store has failed.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum length of a template, in bytes. One command of the store has to hold it.
