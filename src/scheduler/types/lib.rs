@@ -37,6 +37,7 @@ pub mod limits;
 mod load;
 pub mod outcome;
 pub mod overview;
+pub mod peers;
 mod placeholders;
 mod primaries;
 mod problem;

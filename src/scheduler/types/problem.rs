@@ -86,6 +86,8 @@ pub enum Problem {
     VolumeTwin { project: String, volume: String, host: String, twin_host: String },
     /// Two copies with data of their own are on one host. `volumes` are those of the second one.
     CopiesTogether { project: String, containers: [String; 2], host: String, volumes: Vec<String> },
+    /// Services that are probably members of one cluster share a host.
+    PeersTogether { project: String, why: String },
     /// A job for backups has failed, or else is late.
     Backup { job: String, failure: Option<String> },
     /// The last backup of a service is doubtful or gone.
@@ -158,6 +160,7 @@ impl Problem {
             | Self::JobStalled { project, .. }
             | Self::VolumeTwin { project, .. }
             | Self::CopiesTogether { project, .. }
+            | Self::PeersTogether { project, .. }
             | Self::RouteRefused { project, .. }
             | Self::PortClosed { project, .. } => Some(project),
             Self::NoLeader
@@ -177,6 +180,7 @@ impl Problem {
         match self {
             Self::BackupWarning { .. }
             | Self::CopiesTogether { .. }
+            | Self::PeersTogether { .. }
             | Self::LostWrites { .. }
             | Self::Ingress(IngressProblem::Leaving { .. }) => true,
             Self::Standby { condition, .. } => condition.is_warning(),
@@ -312,6 +316,7 @@ impl fmt::Display for Problem {
                  \"portolan volume move {} HOST\" takes one to another host",
                 volumes.join(" ")
             ),
+            Self::PeersTogether { project, why } => write!(f, "in {project}, {why}"),
             Self::VolumeTwin { volume, host, twin_host, .. } => write!(
                 f,
                 "the data of volume {volume} is on {host}, but {twin_host} has another volume with \

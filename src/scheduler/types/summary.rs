@@ -175,6 +175,12 @@ impl Summary {
         let projects = state.assignments.keys();
         problems
             .extend(projects.flat_map(|project| crate::volumes::copies_together(state, project)));
+        for (project, progress) in &state.progress {
+            let together = progress.peers_together.values().cloned();
+            problems.extend(
+                together.map(|why| Problem::PeersTogether { project: project.clone(), why }),
+            );
+        }
         problems.truncate(PROBLEMS_MAX);
         (summary, problems)
     }

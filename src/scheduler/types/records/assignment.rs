@@ -215,6 +215,9 @@ pub struct Progress {
     pub scheduled: BTreeMap<String, String>,
     /// The services with `x-autoscale` that lack measurements, each with the reason.
     pub unmeasured: BTreeMap<String, String>,
+    /// The first sets of [peers](crate::peers) that share a host, by their first service. Each has a sentence with the remedy.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub peers_together: BTreeMap<String, String>,
     /// The services for which the leader still has something to do.
     pub busy_services: BTreeSet<String>,
     /// What the leader has failed to do, such as to copy an image. It keeps trying.

@@ -15,6 +15,7 @@ use super::update::{Policy, Setback, Version};
 use super::upkeep::{Cron, Upkeep};
 use crate::ingress::Route;
 use crate::outcome::Expectation;
+use crate::peers::Traits;
 
 /// A Compose project. It has none of the secrets of its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,6 +179,12 @@ pub struct Service {
     /// For each large path that travels, by its target: a hash of what all clones of a commit have in common.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tree_contents: BTreeMap<String, String>,
+    /// What tells its [peers](crate::peers). `None` if it has no data, or if an earlier release has deployed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_traits: Option<Traits>,
+    /// `x-peers: false`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_peers: bool,
 
     /// The id of the template. The server sets this field and all that follow.
     pub template: String,
