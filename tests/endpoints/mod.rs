@@ -36,7 +36,7 @@ const NETWORK_ROUTES: [&str; 5] = [
     "/v1/internal/network-attach/",
 ];
 /// The routes of administrators, which `docs/http-api.md` lists.
-pub(crate) const FLEET_ROUTES: [&str; 34] = [
+pub(crate) const FLEET_ROUTES: [&str; 35] = [
     "/v1/internal/nodes",
     "/v1/internal/context",
     "/v1/internal/node/",
@@ -62,6 +62,7 @@ pub(crate) const FLEET_ROUTES: [&str; 34] = [
     "/v1/internal/compose/secrets/",
     "/v1/internal/compose/images/",
     "/v1/internal/compose/incidents/",
+    "/v1/internal/compose/risks/",
     "/v1/internal/compose/activity/",
     "/v1/internal/compose/summary",
     "/v1/internal/compose/glance/",

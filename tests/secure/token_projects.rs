@@ -123,7 +123,9 @@ async fn each_route(caller: &Caller, writes: bool) {
                 "projects" | "project/" | "hosts" | "use" | "secrets/" | "images/" | "incidents/",
             )
             | ("POST", "engines") => true,
-            ("PUT", "project/" | "files/" | "secrets/" | "images/" | "activity/") => writes,
+            ("PUT", "project/" | "files/" | "secrets/" | "images/" | "risks/" | "activity/") => {
+                writes
+            }
             _ => false,
         };
         if route.path.ends_with('/') {

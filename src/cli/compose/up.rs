@@ -233,8 +233,27 @@ impl Launch<'_> {
         if ending.code == DONE && !matches!(style, ProgressStyle::Quiet | ProgressStyle::Json) {
             print_strays(snapshot.stored.as_ref(), view, console)?;
             print_addresses(view, project, console)?;
+            print_new_risks(snapshot, &project.name, console).await?;
         }
         Ok(ending)
+    }
+}
+
+/// Prints one line if the loss of a single host would stop a service, unless an earlier `up` has said so.
+async fn print_new_risks(
+    snapshot: &FleetSnapshot,
+    project: &str,
+    console: &mut Console<'_>,
+) -> Result<()> {
+    if snapshot.hosts.hosts.len() < 2 {
+        return Ok(());
+    }
+
+    // The deployment has succeeded, and missing advice must not make it look failed. The next `up` asks again.
+    let risks = snapshot.fleet.new_risks(project).await.unwrap_or_default();
+    match risks.line() {
+        Some(line) => console.print_error(shown(&line)),
+        None => Ok(()),
     }
 }
 

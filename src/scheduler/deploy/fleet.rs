@@ -19,6 +19,7 @@ use fleet_types::api::{
 use fleet_types::images::{ImageMemory, ImageOrder};
 use fleet_types::incidents::Incident;
 use fleet_types::secrets::{Secret, SecretChange, SecretOutcome, Secrets};
+use fleet_types::what_if::Risks;
 use futures::future::BoxFuture;
 use reqwest::Method;
 use serde::Serialize;
@@ -157,6 +158,12 @@ impl Fleet {
     /// Reads what has happened to the containers of a project in the last week.
     pub async fn incidents(&self, name: &str) -> Result<Vec<Incident>> {
         let request = if_known(Request { name, ..get("internal/compose/incidents/") });
+        Ok(self.find(request).await?.unwrap_or_default())
+    }
+
+    /// Reads the services that the loss of one host would stop. The server returns each of them once.
+    pub async fn new_risks(&self, name: &str) -> Result<Risks> {
+        let request = if_known(Request { name, ..put("internal/compose/risks/", &())? });
         Ok(self.find(request).await?.unwrap_or_default())
     }
 

@@ -11,6 +11,7 @@
 //! | `GET /v1/internal/compose/secrets/NAME`; with `?values` also these | | [`Secrets`](crate::secrets::Secrets) |
 //! | `PUT /v1/internal/compose/secrets/NAME` | [`SecretChange`](crate::secrets::SecretChange) | each [`SecretOutcome`](crate::secrets::SecretOutcome), by name |
 //! | `GET /v1/internal/compose/incidents/NAME` | | each [`Incident`](crate::incidents::Incident) |
+//! | `PUT /v1/internal/compose/risks/NAME` | | the [`Risks`](crate::what_if::Risks) that no earlier call has returned |
 //! | `PUT /v1/internal/compose/activity/NAME` | [`Activity`] | `true`, when it is in the server's log |
 //! | `GET /v1/internal/compose/summary` | | [`Summary`](crate::summary::Summary) |
 //! | `GET /v1/internal/compose/use`; with `?project=NAME` also its containers | | [`UseView`] |

@@ -12,6 +12,8 @@ pub const PINNED: &str = "pinned/";
 pub const SECRET: &str = "secret/";
 /// The [`Incidents`](crate::incidents::Incidents) of each project.
 pub const INCIDENT: &str = "incident/";
+/// The [`KnownRisks`](crate::what_if::KnownRisks) of each project.
+pub const RISK: &str = "risk/";
 /// Each [`DataHome`](crate::DataHome).
 pub const HOME: &str = "home/";
 /// Each [`HostSettings`](crate::HostSettings).

@@ -1,8 +1,10 @@
-//! What the loss of a host would do, for `status -what-if`, the web interface and `cluster reboot`.
+//! What the loss of a host would do, for `status -what-if`, the web interface, `cluster reboot` and `up`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+
+use crate::peers;
 
 /// The effects of the loss of each host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +68,49 @@ pub enum Target {
     PrimaryWithoutHandover,
     /// The published ports of a service.
     Ports,
+}
+
+/// The services of a project that the loss of a single host would stop until that host is back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Risks {
+    /// The names of the services, by the host that they need.
+    pub hosts: BTreeMap<String, Vec<String>>,
+    /// The lines of a Compose file and the commands that prevent it.
+    pub remedies: Vec<String>,
+}
+
+/// The record of the [`Risks`] that `up` has named, so that it doesn't repeat them. It ends with its project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KnownRisks {
+    /// The names of the services.
+    pub services: BTreeSet<String>,
+}
+
+impl Risks {
+    /// The line with which `up` ends. `None` if there is no risk.
+    #[must_use]
+    pub fn line(&self) -> Option<String> {
+        const HOSTS_MAX: usize = 3;
+        if self.hosts.is_empty() {
+            return None;
+        }
+
+        let mut parts = Vec::new();
+        for (host, services) in self.hosts.iter().take(HOSTS_MAX) {
+            let names: Vec<_> = services.iter().map(String::as_str).collect();
+            parts.push(format!("of {host} would stop {}", peers::listed(&names)));
+        }
+        let more = if self.hosts.len() > HOSTS_MAX { "; other hosts are needed too" } else { "" };
+        let advice = if self.remedies.is_empty() {
+            String::new()
+        } else {
+            format!(" Prevented by: {}.", self.remedies.join("; and by: "))
+        };
+        let losses = parts.join("; the loss ");
+        Some(format!("The loss {losses}{more}.{advice} See \"portolan status --what-if\"."))
+    }
 }
 
 impl std::fmt::Display for Harm {

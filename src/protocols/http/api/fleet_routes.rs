@@ -191,6 +191,12 @@ pub(super) static FLEET_ROUTES: &[Route] = &[
     ),
     project(
         PUT,
+        "/v1/internal/compose/risks/",
+        Async(|call| Box::pin(project_memory::new_risks(call))),
+        "the services that the loss of one host would stop, unless an earlier call has named them",
+    ),
+    project(
+        PUT,
         "/v1/internal/compose/activity/",
         Async(|call| Box::pin(project_memory::note_activity(call))),
         "logs a command that goes straight to an Engine, such as `exec`",

@@ -1,4 +1,4 @@
-//! The routes for a project's secrets, images and incidents. [`fleet_types::api`] describes them.
+//! The routes for a project's secrets, images, incidents and risks. [`fleet_types::api`] describes them.
 
 use acl::Level;
 use fleet_types::api::Activity;
@@ -62,6 +62,12 @@ pub(super) async fn order_images(mut call: Call) -> Outcome {
 pub(super) async fn incidents(call: Call) -> Outcome {
     let name = project(&call, Level::Read)?;
     Ok(call.json(&admin(&call)?.incidents(&name).await?))
+}
+
+/// `PUT /v1/internal/compose/risks/<name>`.
+pub(super) async fn new_risks(call: Call) -> Outcome {
+    let name = project(&call, Level::Write)?;
+    Ok(call.json(&admin(&call)?.new_risks(&name).await?))
 }
 
 /// `PUT /v1/internal/compose/activity/<name>`.

@@ -6,6 +6,7 @@ mod error;
 mod handle;
 mod memory;
 mod review;
+mod risks;
 mod samples;
 mod sender;
 mod snapshot;

@@ -104,8 +104,8 @@ impl<'a> Writes<'a> {
             let blobs = self.mirror.keys_under(&blobs).map(|key| self.all.remove(key));
             let record = self.all.remove(&format!("{}{project}", keys::PROJECT));
             let rest = [self.unchanged(keys::PROJECT, project), record, self.all.remove(&key)];
-            let others =
-                [journal, format!("{}{project}", keys::IMAGES)].map(|key| self.all.remove(&key));
+            let others = [keys::JOURNAL, keys::IMAGES, keys::RISK]
+                .map(|kind| self.all.remove(&format!("{kind}{project}")));
             let own_keys = project_store::loses_keys(&self.mirror.state, project)
                 .then(|| project_store::remove_keys(client, project));
             self.batch.add_together(rest.into_iter().chain(others).chain(blobs).chain(own_keys), 0);

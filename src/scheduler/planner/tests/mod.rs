@@ -19,6 +19,7 @@ mod releases;
 mod rollbacks;
 mod scaling;
 mod shared_volumes;
+mod single_points;
 mod slowdown;
 mod snapshots;
 mod unlike_hosts;

@@ -26,7 +26,7 @@ fn deployed(service: &Value) -> (Fleet, String) {
 
 #[test]
 fn each_effect_has_the_line_that_prevents_it() {
-    let replicates = "outage: x-standby: {max_loss: 30s}, or a service that replicates its data, with \"x-per-replica: true\" on its volume";
+    let standby = "outage: x-standby: {max_loss: 30s}, added with \"up -d --convert\"";
     for (service, expected) in [
         (json!({}), &["pause: deploy: {replicas: 2}"][..]),
         (json!({"replicas": 2}), &[]),
@@ -36,7 +36,7 @@ fn each_effect_has_the_line_that_prevents_it() {
             json!({"replicas": 2, "placement": {"constraints": on("h2")}}),
             &["outage: deploy.placement.constraints that a second host meets"],
         ),
-        (json!({"placement": {"volumes": ["data"]}}), &["loss: x-backup: true", replicates]),
+        (json!({"placement": {"volumes": ["data"]}}), &["loss: x-backup: true", standby]),
     ] {
         let (mut fleet, host) = deployed(&service);
         assert_eq!(effects(&mut fleet, &host, true), expected, "{service}");

@@ -1,9 +1,4 @@
-//! What the loss of a host would do to the projects.
-//!
-//! The answer comes from the real planner: it gets a state in which the host has long been lost, and plans until
-//! nothing changes. Then the copies are counted again.
-//!
-//! The starting point is the containers that work now. One answer examines up to 200 hosts, and names the hosts that it left out.
+//! Lists all effects of the loss of one host. The starting point is the containers that work now.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +11,7 @@ use fleet_types::{
     Service, Standing, State, Status, Wanted,
 };
 
-use crate::mounts::needs_home;
+use super::remedy::{Remedy, follows_standby};
 use crate::plan::dry_run;
 use crate::standby_loss::{Takeover, of_receiver};
 
@@ -123,14 +118,14 @@ fn containers<'a>(state: &'a State, project: &'a str) -> impl Iterator<Item = Co
 
 /// The copies of a service that work.
 #[derive(Clone, Copy, Default)]
-struct Copies {
-    here: usize,
-    elsewhere: usize,
+pub(super) struct Copies {
+    pub(super) here: usize,
+    pub(super) elsewhere: usize,
     has_primary_here: bool,
 }
 
 /// The counts by service. `host` is what "here" means.
-fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap<String, Copies> {
+pub(super) fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap<String, Copies> {
     let mut counts = BTreeMap::<String, Copies>::new();
     for copy in containers(state, project).filter(Container::works) {
         let count = counts.entry(copy.instance.service.clone()).or_default();
@@ -145,8 +140,8 @@ fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap<String, Co
 }
 
 /// A project after the loss.
-struct Outcome {
-    copies: BTreeMap<String, Copies>,
+pub(super) struct Outcome {
+    pub(super) copies: BTreeMap<String, Copies>,
     progress: Progress,
 }
 
@@ -196,7 +191,7 @@ fn put_back<T>(records: &mut BTreeMap<String, T>, name: &str, record: Option<T>)
 }
 
 /// Plans the projects one after the other, so that each finds the room that the earlier ones have left.
-fn plan_without(state: &mut State, host: &str, projects: &[String]) -> Vec<Outcome> {
+pub(super) fn plan_without(state: &mut State, host: &str, projects: &[String]) -> Vec<Outcome> {
     let saved: Vec<_> = projects.iter().map(|name| Saved::of(state, name)).collect();
     let volumes = state.volumes.clone();
     for name in projects {
@@ -271,8 +266,7 @@ impl Harmed<'_> {
 
     /// Whether it runs wherever the data of its project's standby is.
     fn follows_standby(&self) -> bool {
-        let standby = self.state.standby(self.project.0);
-        standby.is_some_and(|record| record.is_user(self.service.0) || needs_home(self.service.1))
+        follows_standby(self.state, self.project.0, self.service)
     }
 
     fn of_copies(&self, before: Copies, after: &Outcome, has_quorum: bool) -> Option<Effect> {
@@ -288,11 +282,16 @@ impl Harmed<'_> {
         } else {
             "no quorum replaces a replica"
         };
-        let remedy = if has_quorum { self.remedy_for_standstill() } else { None };
 
         if left == 0 {
             let text = format!("is down until {} is back: {why}", self.host);
-            Some(self.effect(Harm::Stops, Target::Service, &text, remedy))
+            let remedy = if has_quorum {
+                Remedy::for_outage(self.state, self.project.0, self.service.0, self.host)
+            } else {
+                None
+            };
+            let remedy = remedy.map(|remedy| remedy.to_string());
+            Some(self.effect(Harm::Stops, Target::Service, &text, remedy.as_deref()))
         } else if before.elsewhere == 0 {
             let text = "is down until a replica has started on another host";
             Some(self.effect(Harm::Pauses, Target::Service, text, self.remedy_for_pause(before)))
@@ -317,26 +316,6 @@ impl Harmed<'_> {
             progress.blocked.get(self.service.0).or(progress.waiting.get(self.service.0));
         let why = self.containers_here().find_map(of_copy).or(of_service);
         why.map_or("no other host takes its replica", String::as_str)
-    }
-
-    fn remedy_for_standstill(&self) -> Option<&'static str> {
-        let (service, placement) = (self.service.1, &self.service.1.placement);
-        Some(if self.follows_standby() {
-            "a standby that is ready; \"portolan status\" says what it lacks"
-        } else if service.has_copy_volumes() {
-            "deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}"
-        } else if service.has_volumes()
-            || placement.stays.is_some()
-            || placement.is_home_for_project_path()
-        {
-            "x-standby: {max_loss: 30s}, or a service that replicates its data, with \"x-per-replica: true\" on its volume"
-        } else if placement.home.is_some() || service.is_global {
-            return None;
-        } else if !placement.constraints.is_empty() {
-            "deploy.placement.constraints that a second host meets"
-        } else {
-            "portolan node add USER@HOST"
-        })
     }
 
     fn remedy_for_pause(&self, before: Copies) -> Option<&'static str> {
