@@ -11,6 +11,7 @@ use fleet_types::Service;
 use super::copy_pins::ServicePins;
 use super::fit::{Loads, admits, has_room};
 use super::gathering::Gathering;
+use super::peers::PeerHosts;
 use super::view::{Placed, PlanningView, mix};
 use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
 
@@ -18,6 +19,7 @@ use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank<'a> {
     copies: u32,
+    peers: usize,
     /// Only for a service with fixed ports.
     is_away_from_home: bool,
     /// Only for the first copy: the place of the host in the project's [`Gathering`].
@@ -38,6 +40,7 @@ pub(super) struct Chooser<'s, 'a> {
     seed: u64,
     /// `None` if the service has a copy already, or doesn't follow its project.
     gathering: Option<&'s Gathering<'a>>,
+    peers: Option<PeerHosts<'a>>,
     heaps: BTreeMap<Values<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
     copies_by_host: BTreeMap<&'a str, u32>,
     copies_by_values: BTreeMap<Values<'a>, u32>,
@@ -58,6 +61,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
             service,
             seed,
             gathering: None,
+            peers: pins.peers.clone(),
             heaps: BTreeMap::new(),
             copies_by_host: BTreeMap::new(),
             copies_by_values: BTreeMap::new(),
@@ -117,6 +121,10 @@ impl<'s, 'a> Chooser<'s, 'a> {
     }
 
     fn reason(&self, rank: Rank<'_>, loads: &mut Loads<'a>) -> WhyHere<'a> {
+        if let Some(peers) = &self.peers {
+            return WhyHere::Peers(peers.reason.clone());
+        }
+
         let (placement, home) = (&self.service.placement, self.view.project.home.as_str());
         let gathering = self.gathering.filter(|_| self.service.replicas <= 1);
         let why = if !placement.ports.is_empty() && !rank.is_away_from_home {
@@ -174,6 +182,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
         let distance = self.gathering.map_or(0, |gathering| gathering.place(host).min(farthest));
         let rank = Rank {
             copies: if placement.packs && !self.service.has_copy_volumes() { 0 } else { copies },
+            peers: self.peers.as_ref().map_or(0, |peers| peers.on(host)),
             is_away_from_home: !placement.ports.is_empty() && host != self.view.project.home,
             distance: if copies == 0 { distance } else { 0 },
             fullness: if placement.packs { u64::MAX - fullness } else { fullness },

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use fleet_types::{Service, Standing};
 
 use super::draft::Draft;
+use super::peers::{PeerHosts, Peers};
 use super::pins::{Claims, Pin, volume_host};
 use super::planner::claim;
 use super::view::PlanningView;
@@ -19,6 +20,8 @@ pub(super) struct ServicePins<'p, 'a> {
     pub shared: Option<&'p Pin<'a>>,
     /// Those of single copies, by their numbers.
     pub own: BTreeMap<u32, Pin<'a>>,
+    /// The hosts that it avoids, if it is the member of a cluster.
+    pub peers: Option<PeerHosts<'a>>,
 }
 
 impl<'p, 'a> ServicePins<'p, 'a> {
@@ -27,6 +30,7 @@ impl<'p, 'a> ServicePins<'p, 'a> {
         (name, service): (&'a str, &'a Service),
         shared: Option<&'p Pin<'a>>,
         claims: &Claims<'a>,
+        peers: &Peers<'a>,
     ) -> Self {
         let mut own = BTreeMap::new();
         let last = if service.has_copy_volumes() { service.replicas } else { 0 };
@@ -49,7 +53,7 @@ impl<'p, 'a> ServicePins<'p, 'a> {
                 own.insert(number, pins.chain(shared.cloned()).fold(first, join));
             }
         }
-        Self { shared, own }
+        Self { shared, own, peers: peers.around(&[(name, service)]) }
     }
 
     pub(super) fn of(&self, number: u32) -> Option<&Pin<'a>> {

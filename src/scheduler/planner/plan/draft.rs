@@ -9,6 +9,7 @@ use fleet_types::{
     VolumeHost, Wanted,
 };
 
+use super::peers::Peers;
 use super::view::{Placed, mix};
 use crate::reasons::{Awaited, Blocker, Cause, NoPlace, Stuck, WhyHere};
 
@@ -73,6 +74,8 @@ pub(super) struct Draft<'a> {
     pub skips_waits: bool,
     /// The containers whose handover this plan has asked for or looked at.
     pub handovers: BTreeSet<String>,
+    /// The hosts of the members of clusters, with those that this plan has chosen.
+    pub peers: Peers<'a>,
     random: u64,
     /// The grace period of the command that is being carried out.
     timeout: Option<u32>,
@@ -93,6 +96,7 @@ impl<'a> Draft<'a> {
             is_dry_run,
             skips_waits: false,
             handovers: BTreeSet::new(),
+            peers: Peers::default(),
             random: mix(seed, project),
             timeout,
         }

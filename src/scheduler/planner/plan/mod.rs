@@ -15,6 +15,7 @@
 //! | `needed_volumes` | that no host replaces a deleted volume by an empty one |
 //! | `fit`, `choose` | whether a host fits a service; the best one |
 //! | `gathering` | the host on which a project stays together |
+//! | `peers`, `peers_together` | different hosts for the members of one cluster; the warning if they share one |
 //! | `identity` | which machines have the data of a project from an earlier release |
 //! | `dependencies` | whether the dependencies of a service let it start |
 //! | `service`, `global` | the containers that a service gets and loses |
@@ -41,6 +42,8 @@ mod jobs;
 mod losses;
 mod needed_volumes;
 mod newest;
+mod peers;
+mod peers_together;
 mod pins;
 mod planner;
 mod pre_start;

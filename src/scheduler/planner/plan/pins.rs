@@ -11,6 +11,7 @@ use fleet_types::{Service, Standing, State, VolumeHost};
 use super::copy_pins;
 use super::fit::{Load, Loads, admits, has_room, suits};
 use super::gathering::Gathering;
+use super::peers::{PeerHosts, Peers};
 use super::view::{Placed, PlanningView, mix};
 use crate::reasons::PinReason;
 
@@ -39,26 +40,52 @@ pub(super) fn pins<'a>(
     view: &PlanningView<'a>,
     loads: &mut Loads<'a>,
     claims: &Claims<'a>,
+    peers: &mut Peers<'a>,
     seed: u64,
 ) -> BTreeMap<&'a str, Pin<'a>> {
     let (mut pins, mut added) = (BTreeMap::new(), Added::new());
+    let mut free = Vec::new();
     for group in groups(view) {
         let why_together = why_together(view, &group);
-        let pin = match (demanded_host(view, &group, claims, why_together.is_some()), why_together)
-        {
-            (Err(reason), _) => Pin { host: None, reason, is_fixed: true },
-            (Ok(Some((host, reason))), _) => Pin { host: Some(host), reason, is_fixed: true },
-            (Ok(None), Some(reason)) => choose(view, (&group, reason), (loads, &added), seed),
-            (Ok(None), None) => continue,
+        let pin = match demanded_host(view, &group, claims, why_together.is_some()) {
+            Err(reason) => Pin { host: None, reason, is_fixed: true },
+            Ok(Some((host, reason))) => Pin { host: Some(host), reason, is_fixed: true },
+            Ok(None) => {
+                if let Some(reason) = why_together {
+                    free.push((group, reason));
+                }
+                continue;
+            }
         };
-        for &(name, service) in &group {
-            let load = added.entry(pin.host.unwrap_or_default()).or_default();
-            (view.copies(name).len()..service.replicas as usize)
-                .for_each(|_| load.add(name, service));
-        }
+        note(view, &group, &pin, &mut added, peers);
+        pins.extend(group.iter().map(|(name, _)| (*name, pin.clone())));
+    }
+
+    // The groups with a choice come last, so that they can avoid the hosts of their peers.
+    free.sort_by_cached_key(|(group, _)| peers.choices(view, group));
+    for (group, reason) in free {
+        let around = peers.around(&group);
+        let pin = choose(view, (&group, reason), (loads, &added), around, seed);
+        note(view, &group, &pin, &mut added, peers);
         pins.extend(group.iter().map(|(name, _)| (*name, pin.clone())));
     }
     pins
+}
+
+/// Notes what a group brings to its host, for the groups that choose after it.
+fn note<'a>(
+    view: &PlanningView<'a>,
+    group: &Group<'a>,
+    pin: &Pin<'a>,
+    added: &mut Added<'a>,
+    peers: &mut Peers<'a>,
+) {
+    let Some(host) = pin.host else { return };
+    for &(name, service) in group {
+        let load = added.entry(host).or_default();
+        (view.copies(name).len()..service.replicas as usize).for_each(|_| load.add(name, service));
+        peers.note(name, host);
+    }
 }
 
 /// The named volumes of a service whose data is on one host.
@@ -245,11 +272,13 @@ fn is_used(state: &State, host: &str, volume: &str) -> bool {
 }
 
 /// The host of a group that no data binds: the one where it is, or else the best one for all of it.
-/// A group that gets its first volume goes home if it can, because that decides for good where the data is.
+/// A group that gets its first volume goes home if it can, because that decides for good where the data is. The
+/// member of a cluster takes a host with the fewest of its `peers` instead.
 fn choose<'a>(
     view: &PlanningView<'a>,
     (group, reason): (&Group<'a>, PinReason<'a>),
     (loads, added): (&mut Loads<'a>, &Added<'a>),
+    peers: Option<PeerHosts<'a>>,
     seed: u64,
 ) -> Pin<'a> {
     let state = view.state;
@@ -262,8 +291,12 @@ fn choose<'a>(
     let gathers = group.iter().all(|(_, service)| service.placement.gathers());
     let good = copies().filter(|copy| !view.may_abandon(copy) && is_good(copy.host));
     let present = good.map(|copy| copy.host).min_by_key(|host| *host != home);
-    let wants_home = gathers && matches!(reason, PinReason::NewVolume(_));
-    if present.is_some_and(|host| host == home || !wants_home) {
+    let stays = present.is_some_and(|host| match &peers {
+        _ if !matches!(reason, PinReason::NewVolume(_)) => true,
+        Some(peers) => peers.on(host) == 0,
+        None => host == home || !gathers,
+    });
+    if stays {
         return Pin { host: present, reason, is_fixed: false };
     }
     let gathering = gathers.then(|| Gathering::of(view, loads, seed));
@@ -285,12 +318,19 @@ fn choose<'a>(
         let is_away_from_home = has_ports && host != home;
         let distance = gathering.map_or(0, |gathering| gathering.place(host));
         let fullness = if packs { u64::MAX - fullness } else { fullness };
+        let crowd = peers.as_ref().map_or(0, |peers| peers.on(host));
+        let luck = mix(seed, host);
         match fits {
-            Ok(()) => ranks.push((is_away_from_home, distance, fullness, mix(seed, host), host)),
+            Ok(()) => ranks.push((crowd, is_away_from_home, distance, fullness, luck, host)),
             Err(unfit) => refusals.push(unfit.of(host)),
         }
     }
     let best = ranks.into_iter().min().map(|(.., host)| host);
+    if let (Some(best), Some(peers)) = (best, peers) {
+        let host = present.filter(|host| peers.on(host) <= peers.on(best)).or(Some(best));
+        return Pin { host, reason: PinReason::Peers(peers.reason), is_fixed: false };
+    }
+
     let host = best.filter(|host| *host == home).or(present).or(best);
     let reason = match gathering.filter(|_| host != Some(home)) {
         _ if host.is_none() => PinReason::NoHostFits(refusals.into_iter().collect()),

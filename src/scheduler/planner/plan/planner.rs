@@ -10,6 +10,8 @@ use super::fit::Loads;
 use super::identity::note_machines;
 use super::jobs::forget_schedules;
 use super::newest;
+use super::peers::Peers;
+use super::peers_together;
 use super::pins::{Claims, Pin, pins, volumes};
 use super::rebalance::{Round, undo_failed_moves};
 use super::removal::{end, finish_removals, finish_retirements, remove_unwanted};
@@ -86,9 +88,14 @@ fn plan_project<'a>(
         }
         return;
     }
-    let pins = pins(view, loads, claims, draft.random());
+    let seed = draft.random();
+    draft.peers = Peers::of(view);
+    let pins = pins(view, loads, claims, &mut draft.peers, seed);
     let mut services: Vec<_> = view.project.services.iter().collect();
-    services.sort_by_key(|(name, service)| !service.is_global && !pins.contains_key(name.as_str()));
+    services.sort_by_cached_key(|&(name, service)| {
+        let is_free = !service.is_global && !pins.contains_key(name.as_str());
+        (is_free, draft.peers.choices(view, &[(name.as_str(), service)]))
+    });
     if draft.skips_waits {
         let places: BTreeMap<_, _> = view.project.in_order().into_iter().zip(0_usize..).collect();
         services.sort_by_cached_key(|(name, _)| places.get(name.as_str()).copied());
@@ -98,7 +105,8 @@ fn plan_project<'a>(
             newest::follow(view, name, service, draft);
             continue;
         }
-        let own = ServicePins::new(view, (name, service), pins.get(name.as_str()), claims);
+        let shared = pins.get(name.as_str());
+        let own = ServicePins::new(view, (name, service), shared, claims, &draft.peers);
         let was_busy = std::mem::take(&mut draft.plan.progress.is_busy);
         ServicePlanner::new(view, (name, service), &own, loads, draft).plan(&gone, round);
         own.claim_volumes(view, (name, service), claims, draft);
@@ -115,6 +123,7 @@ fn plan_project<'a>(
         progress.is_busy |= was_busy;
     }
     claim_volumes(view, &pins, claims, draft);
+    peers_together::report(view, loads, draft);
     note_failures(view, draft);
     complete(view, draft);
     dispose_of_one_offs(view, draft);

@@ -7,6 +7,7 @@
 //!
 //! A project stays together. So the only copy of a service never moves for the shares, but goes back to the home
 //! host if it had to leave that. Of several copies, the last one at home doesn't leave for the sake of other services.
+//! The member of a cluster never moves to the host of a peer.
 //!
 //! A host gets no replica that would fill it beyond 75% of its CPU or memory, unless the other hosts are as busy. An overloaded
 //! host gives up its largest replicas, and only to hosts that stay below 65% with them. With `x-placement: spread`, the only
@@ -264,6 +265,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         hosts.sort_unstable();
         for (copies, _, host) in hosts {
             if service.placement.copies_a_host.is_none_or(|most| copies < most)
+                && self.pins.peers.as_ref().is_none_or(|peers| peers.on(host) == 0)
                 && self.has_place(host)
             {
                 spread.takers.entry(self.zone(host)).or_default().push(host);

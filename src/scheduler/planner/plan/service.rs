@@ -313,7 +313,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     /// A command brings one copy with fixed ports back to the home host, where users expect them. The only copy
-    /// of a service also follows its project to a new home host.
+    /// of a service also follows its project to a new home host. The member of a cluster stays away from its peers.
     fn why_go_home(&mut self, placed: &Placed<'a>) -> Option<WhyLeave<'a>> {
         let Updater { view, name, service, .. } = self.updater;
         let (home, copies) = (view.project.home.as_str(), view.copies(name));
@@ -324,6 +324,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             && service.placement.gathers();
         let may_go = (has_ports || follows)
             && self.is_mobile()
+            && self.pins.peers.is_none()
             // Its replacement would have to wait, perhaps for a migration that fails.
             && self.updater.are_dependencies_ready()
             && copies.first().is_some_and(|first| first.name == placed.name)
@@ -494,6 +495,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             wanted = Wanted::Prepare;
         }
         self.draft.decide_creation(&container.name, host, &reason);
+        self.draft.peers.note(self.updater.name, host);
         let mut new = self.updater.new_instance(container.number, reason.to_string(), self.draft);
         new.wanted = wanted;
         new.options.runs_pre_start = wanted == Wanted::Run && self.updater.take_pre_start();

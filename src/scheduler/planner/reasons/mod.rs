@@ -7,12 +7,14 @@
 //! | module | the question that its reasons answer |
 //! |---|---|
 //! | `placement` | Why is a container on this host, and why doesn't another host fit? |
+//! | `peers` | What separates the members of one cluster that share a host? |
 //! | `cause` | Why is a container stopped, replaced, removed or run? |
 //! | `hindrance` | Why does nothing happen? |
 //! | `transfer` | What happens to a volume, and why was its transfer given up? |
 
 mod cause;
 mod hindrance;
+mod peers;
 mod placement;
 mod transfer;
 
@@ -20,8 +22,9 @@ pub(crate) use cause::{Cause, Missed, SkippedRun};
 pub(crate) use hindrance::{
     Awaited, Blocker, DependencyFailure, Failure, Immovable, NoPlace, Stuck, Unmeasured,
 };
+pub(crate) use peers::{PeerMove, PeersTogether, Separation};
 pub(crate) use placement::{
-    Imbalance, NoHostFits, PinReason, Preference, Unfit, UnfitHost, WhyHere, WhyLeave,
+    Imbalance, NoHostFits, PinReason, Preference, SpreadPeers, Unfit, UnfitHost, WhyHere, WhyLeave,
 };
 pub use transfer::WhyWait;
 pub(crate) use transfer::{Abort, Misfit, TransferEvent, UserMisfit};

@@ -103,6 +103,11 @@ impl fmt::Display for NoHostFits<'_> {
     }
 }
 
+/// Why a member of a cluster avoids the hosts of the others. It has the names of all.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("spread as peers: {0} have the same image and separate data")]
+pub(crate) struct SpreadPeers(pub String);
+
 /// Why a group of services is tied to one host, or why it can have none. Each `why` is from a record.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum PinReason<'a> {
@@ -129,6 +134,8 @@ pub(crate) enum PinReason<'a> {
     Together { service: &'a str, other: &'a str, why: &'a str },
     #[error("{0}; the home host {1}")]
     AwayFromHome(Box<PinReason<'a>>, UnfitHost<'a>),
+    #[error("{0}")]
+    Peers(SpreadPeers),
 
     #[error("{0}, but {1}{cure}", cure = way_out(.0, .1))]
     Conflict(Box<PinReason<'a>>, Box<PinReason<'a>>),
@@ -193,6 +200,8 @@ pub(crate) enum WhyHere<'a> {
     Constraint(&'a Constraint),
     #[error("{0}")]
     Rebalanced(Imbalance<'a>),
+    #[error("{0}")]
+    Peers(SpreadPeers),
     #[error("Docker Compose has run it here")]
     TakenOver,
     #[error("each host runs one")]

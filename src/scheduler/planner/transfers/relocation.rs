@@ -3,14 +3,14 @@
 //! The command line copies the paths before the change, and moves the volumes after it, because a volume can
 //! move only to a host on which its users may run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fleet_types::api::{HomePath, Relocation};
 use fleet_types::standby::Standby;
 use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::volumes::{Intent, Kind, VolumeChange};
-use fleet_types::{DataHome, Project, Service, Standing, State};
+use fleet_types::{DataHome, Project, Service, Standing, State, peers};
 use record::{Raw, Record as _};
 
 use super::command::apply;
@@ -182,6 +182,7 @@ fn add_volumes(
     relocation: &mut Relocation,
 ) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
+    let apart = kept_from_home(state, project);
     let (bound, free): (Vec<_>, Vec<_>) =
         project.services.values().partition(|own| needs_home(own));
     for service in bound.into_iter().chain(free).filter(|service| !service.is_global) {
@@ -210,6 +211,10 @@ fn add_volumes(
                      restore --host {} --replace\" or \"portolan volume forget\"",
                     project.home
                 )
+            } else if let Some(peer) = intent.volumes.iter().find_map(|name| apart.get(name))
+                && !needs_home(service)
+            {
+                format!("it stays on {host}, apart from its peer {peer} on {}", project.home)
             } else {
                 match apply(state, &VolumeChange::Try(intent.clone()), (0, 0)) {
                     Ok(_) => {
@@ -226,4 +231,20 @@ fn add_volumes(
         }
     }
     Ok(())
+}
+
+/// The volumes whose services have a peer with its data on the home host, each with that peer.
+fn kept_from_home<'a>(state: &State, project: &'a Project) -> BTreeMap<&'a String, &'a str> {
+    let mut found = BTreeMap::new();
+    for set in peers::of(project) {
+        let members = set.iter().map(|name| (*name, &project.services[*name].placement.volumes));
+        let at_home = members.clone().find(|(_, volumes)| {
+            let mut records = volumes.iter().filter_map(|volume| state.volumes.get(volume));
+            records.any(|record| record.host == project.home)
+        });
+        if let Some((peer, _)) = at_home {
+            found.extend(members.flat_map(|(_, volumes)| volumes).map(|volume| (volume, peer)));
+        }
+    }
+    found
 }
