@@ -317,6 +317,8 @@ pub(super) fn print_strays(
     console: &mut Console<'_>,
 ) -> Result<()> {
     let home = &view.project.home;
+    // Another line explains the hosts of peers.
+    let peers: BTreeSet<_> = fleet_types::peers::of(&view.project).into_iter().flatten().collect();
     let is_stray = |container: &&ContainerView| {
         let Some(service) = view.project.services.get(&container.instance.service) else {
             return false;
@@ -328,6 +330,7 @@ pub(super) fn print_strays(
             && container.instance.number == 1
             && !service.is_global
             && placement.gathers()
+            && !peers.contains(container.instance.service.as_str())
             && placement.constraints.is_empty()
             && !earlier.any(|old| old.name == container.name && old.host == container.host)
     };

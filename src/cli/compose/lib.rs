@@ -43,6 +43,7 @@ mod log_reader;
 mod logs;
 mod one_off;
 mod past_events;
+mod peers;
 mod port;
 mod preparation;
 mod progress;
@@ -65,6 +66,7 @@ mod terminal;
 mod top;
 mod up;
 mod version;
+mod volume_changes;
 mod volume_list;
 mod wait;
 

@@ -14,6 +14,7 @@ use super::home::print_strays;
 use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
 use super::linked_folder::load_for_deployment;
+use super::peers;
 use super::progress::{Ending, carry_out_in_style};
 use super::removal::Steps;
 use super::renewal::Renewal;
@@ -230,7 +231,9 @@ impl Launch<'_> {
         let Some(view) = &ending.view else { return Ok(ending) };
 
         subnets::warn_of_new(invocation, snapshot, view, console).await?;
+        peers::warn_of_shared_hosts(invocation, view, console)?;
         if ending.code == DONE && !matches!(style, ProgressStyle::Quiet | ProgressStyle::Json) {
+            peers::print_spread(snapshot.stored.as_ref(), view, console)?;
             print_strays(snapshot.stored.as_ref(), view, console)?;
             print_addresses(view, project, console)?;
             print_new_risks(snapshot, &project.name, console).await?;

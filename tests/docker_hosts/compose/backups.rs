@@ -9,7 +9,7 @@ x-all: &all
 services:
   db: {<<: *all, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['data:/data'], x-backup: {keep: {last: 1}, max_pause: '${PAUSE:-1m}'}}
   queue: {<<: *all, volumes: [/data], x-backup: {stop: true}}
-  dump: {<<: *all, network_mode: host, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['other:/data'], x-backup: {command: cat /data/row | cat}}
+  dump: {<<: *all, network_mode: host, x-peers: false, command: sh -c 'echo >>/data/starts; exec sleep 1000', volumes: ['other:/data'], x-backup: {command: cat /data/row | cat}}
 volumes: {data: {}, other: {}}
 ";
 const ROWS: &str =

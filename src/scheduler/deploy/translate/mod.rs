@@ -19,6 +19,7 @@ mod keys;
 mod mounts;
 mod networks;
 mod pack;
+mod peers;
 mod placement;
 mod pre_start;
 mod primary;

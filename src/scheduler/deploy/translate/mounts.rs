@@ -48,7 +48,7 @@ impl Draft<'_> {
         if let Some(path) = declared.find(|path| !covered.contains(&path.as_ref())) {
             self.stay_with_anonymous(format!("its image keeps data in {path}"));
         }
-        Ok(())
+        self.add_peers()
     }
 
     fn add_mount(&mut self, key: &str, mount: &Mount, source: &str) -> Result {

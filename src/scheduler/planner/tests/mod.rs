@@ -10,6 +10,7 @@ mod home;
 mod jobs;
 mod newest;
 mod overruling;
+mod peers;
 mod placing;
 mod pre_start;
 mod primary;
