@@ -22,6 +22,9 @@ const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 const MTU_MIN: [u32; 2] = [68, 1280];
 /// Maximum length of the prefix of interfaces. A name has 15 bytes, and a number follows.
 const PREFIX_BYTES_MAX: usize = 12;
+/// The length of the smallest range in which services have addresses. A smaller one is all needed for
+/// containers.
+const SERVICES_LENGTH_MAX: u8 = 26;
 
 const PUBLISHING: &str = "Docker's network docker_gwbridge leads outside and publishes the ports";
 const NO_BRIDGE: &str = "the host has no bridge and no address in this network";
@@ -83,6 +86,11 @@ pub struct NetworkOptions {
     /// What a later version has added.
     #[serde(flatten)]
     pub later: Map<String, Value>,
+}
+
+/// Whether services get virtual addresses in a network whose containers get theirs from this range.
+pub fn has_service_addresses(range: Ipv4Net) -> bool {
+    range.prefix_len() <= SERVICES_LENGTH_MAX
 }
 
 impl NetworkOptions {

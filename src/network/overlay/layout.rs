@@ -22,9 +22,6 @@ const BLOCK_LENGTH_MAX: u8 = 28;
 const BLOCK_BITS: u8 = 10;
 /// A sixteenth of the subnet has no blocks.
 const UNDIVIDED_BITS: u8 = 4;
-/// The length of the smallest range in which services have addresses. A smaller one is all needed for
-/// containers.
-const SERVICES_LENGTH_MAX: u8 = 26;
 /// The length of the smallest subnet whose undivided part has room for services.
 const SPACIOUS_LENGTH_MAX: u8 = 20;
 
@@ -93,8 +90,8 @@ impl Layout {
 
     /// How many services may have an address: a quarter of the range.
     pub(super) fn services_max(&self) -> usize {
-        let length = self.range().prefix_len();
-        if length > SERVICES_LENGTH_MAX { 0 } else { 1 << (30 - length) }
+        let range = self.range();
+        if netspec::has_service_addresses(range) { 1 << (30 - range.prefix_len()) } else { 0 }
     }
 
     /// The addresses for services, the best first. People choose low and round numbers for `--ip`, so

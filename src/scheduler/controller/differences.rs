@@ -176,6 +176,7 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
             list(routes.iter().map(|route| format!("{}{}", route.host, route.path)).collect()),
         ),
         ("x-store", if service.uses_store { "true".to_owned() } else { String::new() }),
+        ("balanced ports", if reach.balances_ports { "on".to_owned() } else { String::new() }),
         ("schedule", service.cron.iter().map(|cron| cron.schedule.as_str()).collect()),
     ];
     let mut all: Settings =

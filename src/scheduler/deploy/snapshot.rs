@@ -167,6 +167,9 @@ impl FleetSnapshot {
         context.is_fleet_old = !self.hosts.knows_replication;
         context.lacks_pre_start = !self.hosts.knows_compose_steps
             || self.hosts.hosts.values().any(|view| !view.host.knows_pre_start);
+        // The key came with the same release as `x-standby`.
+        context.lacks_balanced_ports = !self.hosts.knows_standby
+            || self.hosts.hosts.values().any(|view| !view.host.knows_balanced_ports);
         context.is_traffic_encrypted = self.hosts.is_traffic_encrypted;
         context.is_folder_on_home =
             !self.fleet.is_remote() && !self.hosts.is_confined && context.home == self.hosts.server;

@@ -42,6 +42,7 @@ mod placeholders;
 mod primaries;
 mod problem;
 pub mod project_store;
+mod reach_warnings;
 mod records;
 pub mod redact;
 mod sample;
@@ -62,6 +63,7 @@ pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};
 pub use placeholders::Placeholders;
 pub use primaries::{primaries, primary_problem};
 pub use problem::{IngressProblem, Problem, date};
+pub use reach_warnings::reach_warnings;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
     Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, Goal, Handover,

@@ -9,8 +9,8 @@ use crate::keys;
 use crate::limits::HOSTS_FOR_A_LOSS;
 use crate::load::{Demand, Occasion};
 use crate::records::{
-    Assignment, Attribute, DataHome, Host, HostSettings, Journal, Loss, Options, Progress, Project,
-    Resources, Status, VolumeHost,
+    Assignment, Attribute, Constraint, DataHome, Host, HostSettings, Journal, Loss, Options,
+    Progress, Project, Resources, Status, VolumeHost,
 };
 use crate::sample::Sample;
 use crate::standby::{Lags, Machine, Standby, StandbyReport};
@@ -262,6 +262,13 @@ impl State {
             millicpus: or_own(set.millicpus, own.millicpus),
             memory: or_own(set.memory, own.memory),
         }
+    }
+
+    /// Whether a host meets a constraint.
+    pub fn meets(&self, host: &str, constraint: &Constraint) -> bool {
+        let value = self.attribute(host, &constraint.attribute);
+        value.is_some_and(|value| value.eq_ignore_ascii_case(&constraint.value))
+            == constraint.is_equal
     }
 
     /// The value that a host has for an attribute.

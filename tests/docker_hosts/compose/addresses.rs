@@ -79,8 +79,11 @@ fn a_service_keeps_its_address_and_its_ports() {
     let up = shop.shell("compose up -d --wait");
     all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
     assert!(up.contains(&format!("{}:8082->80", all[0].address())), "{up:?}");
+    assert!(up.contains("use tasks.front, tasks.web or"), "{up:?}");
+    assert!(up.contains("\"x-publish: [all, balanced]\" uses all of them"), "{up:?}");
     let address = names_lead_to_one_address(all);
     ports_stay_open(&shop, all);
+    a_balanced_port_leads_to_both_replicas(&shop, &all[0]);
 
     // Open requests finish, and new copies get none before they listen.
     let failed = failures_during(&all[0], 15, || {
@@ -89,7 +92,8 @@ fn a_service_keeps_its_address_and_its_ports() {
         std::thread::scope(|scope| {
             let answers = scope.spawn(|| inside(&all[1], "client", slow));
             all[2].wait_for_success("pgrep -xf 'sleep 3'", seconds(30));
-            shop.shell("compose scale web=1; compose scale web=3");
+            let scaled = shop.shell("compose scale web=1; compose scale web=3");
+            assert!(scaled.contains("use tasks.web or"), "{scaled:?}");
             assert!(!answers.join().unwrap().contains("failed"));
         });
         wait_for_copies(&all[0], 3);
@@ -171,6 +175,27 @@ fn ports_stay_open(shop: &Project<'_>, all: &[Host; 3]) {
         ask(&all[0], 8080)
     );
     shop.shell(&load);
+}
+
+fn a_balanced_port_leads_to_both_replicas(shop: &Project<'_>, home: &Host) {
+    let containers = || home.run("docker ps -q --filter name=front").stdout;
+    let before = containers();
+    let up = shop.shell(
+        "sed -i 's/x-publish: all/x-publish: [all, balanced]/' compose.yaml; compose up -d --no-deps front",
+    );
+    assert!(!up.contains("tasks.") && !up.contains("stand by"), "{up:?}");
+    assert_eq!(containers(), before);
+
+    // A connection that the second host had sent back would have that host's address.
+    let address = home.address();
+    let line = format!(
+        "for n in $(seq 20); do curl -fsm5 {address}:8080/cgi-bin/who || echo failed; done | sort -u"
+    );
+    let are_both = |answers: &String| {
+        answers.lines().count() == 2
+            && answers.lines().all(|answer| answer.ends_with(&format!(" {address}")))
+    };
+    wait_until("both replicas answer", seconds(60), || home.run(&line).stdout, are_both);
 }
 
 fn lose_the_leader(all: &[Host; 3]) {

@@ -4,6 +4,11 @@
 //! kernel forwards the port there. A port that something else uses on this host is never forwarded.
 //! Neither is one that the Engine of either host limits to its default address.
 //!
+//! A balanced port is also forwarded to the replicas that are only as good as the own one. That is not the default,
+//! because a forwarded connection has this host's address. Keeping the client's would take a tunnel of its own, since
+//! WireGuard accepts only the addresses of hosts. And a rule in `DOCKER-USER` that names the container's port or the
+//! public interface would not match such a connection on both hosts, so an upgrade could open a restricted port.
+//!
 //! The ports of a service with roles lead only to its primary, also on the hosts of its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +35,9 @@ use super::records::{
 };
 use crate::firewall::{Traffic, find_problems};
 use crate::host::Overlay;
-use crate::kernel::{Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Transport};
+use crate::kernel::{
+    Entrances, Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Sharing, Transport,
+};
 use crate::traffic::Stage;
 
 /// How often this host looks whether another program has opened a port that it forwards.
@@ -78,6 +85,8 @@ struct OwnCopy {
 struct Plan {
     forwards: Forwards,
     primaries: Primaries,
+    /// The forwarded ports of which the own replica gets a share.
+    shared: BTreeMap<HostPort, Entrances>,
     problems: PortProblems,
 }
 
@@ -100,18 +109,23 @@ struct Facts<'a> {
 /// Where connections go in place of tunnel addresses, while they are not encrypted.
 type Detours = BTreeMap<Ipv4Addr, Ipv4Addr>;
 
+/// Whether the host of a replica is silent or has no agent, and the replica's state. The lowest rank is the best.
+type Rank = (bool, CopyState);
+
 /// When each port was last seen to be free, or to belong to its service.
 type LastFree = BTreeMap<HostPort, Instant>;
 
 impl Facts<'_> {
     fn plan(&self, last_free: &mut LastFree, now: Instant) -> Plan {
-        let Plan { mut forwards, mut primaries, mut problems } = Plan::default();
+        let Plan { mut forwards, mut primaries, mut shared, mut problems } = Plan::default();
         let mut owners = BTreeMap::new();
         for copy in self.own.iter().filter(|copy| copy.state.is_some()) {
             owners.extend(copy.ports.iter().map(|port| (*port, copy.service.as_str())));
         }
-        let all = self.wanted.iter().flat_map(|(id, it)| it.ports.iter().map(|port| (*id, *port)));
-        for (service, port) in all {
+        let all = self.wanted.iter().flat_map(|&(service, record)| {
+            record.ports.iter().map(move |port| (service, record, *port))
+        });
+        for (service, record, port) in all {
             let own =
                 self.own.iter().filter(|it| it.service == service && it.ports.contains(&port));
             let state = own.clone().filter_map(|copy| copy.state).min();
@@ -135,7 +149,12 @@ impl Facts<'_> {
                 let primary = self.primary(service, port);
                 let plain =
                     own.filter(|copy| copy.role.is_none()).filter_map(|copy| copy.state).min();
+                let peers = self.peers(service, port, plain);
                 let hosts = match primary {
+                    None if record.is_balanced && !peers.is_empty() => {
+                        shared.insert(port, entrances(record));
+                        peers
+                    }
                     None => self.targets(service, port, plain),
                     Some(PrimaryAt::Host(host)) => [host].into(),
                     Some(PrimaryAt::Here | PrimaryAt::Nowhere(_)) => BTreeSet::new(),
@@ -148,7 +167,7 @@ impl Facts<'_> {
             of_service.extend((of_service.len() < PROBLEMS_MAX).then_some(why));
         }
         last_free.retain(|port, _| forwards.contains_key(port));
-        Plan { forwards, primaries, problems }
+        Plan { forwards, primaries, shared, problems }
     }
 
     /// `None` if the port leads to copies without a check of their role.
@@ -204,15 +223,35 @@ impl Facts<'_> {
 
     /// The hosts with the best copies, unless the `own` copy is as good.
     fn targets(&self, service: &str, port: HostPort, own: Option<CopyState>) -> BTreeSet<Ipv4Addr> {
+        let best = self.best_hosts(service, port).into_iter();
+        let better = best.filter(|(rank, _)| own.is_none_or(|own| *rank < (false, own)));
+        better.map(|(_, address)| address).collect()
+    }
+
+    /// The hosts with the best replicas, if the `own` replica is exactly as good.
+    fn peers(&self, service: &str, port: HostPort, own: Option<CopyState>) -> BTreeSet<Ipv4Addr> {
+        // Replicas that are all about to stop gain nothing from each other.
+        let Some(own @ (CopyState::Ready | CopyState::Running)) = own else {
+            return BTreeSet::new();
+        };
+
+        let best = self.best_hosts(service, port).into_iter();
+        best.filter(|(rank, _)| *rank == (false, own)).map(|(_, address)| address).collect()
+    }
+
+    /// The other hosts with the best replicas.
+    fn best_hosts(&self, service: &str, port: HostPort) -> Vec<(Rank, Ipv4Addr)> {
         let offers = self
             .offers_of(service, port)
             .filter(|(offer, _)| offer.role.is_none() && self.may_forward(offer, port));
         let ranked: Vec<_> =
             offers.map(|(it, is_silent)| ((*is_silent, it.state), self.address_of(it))).collect();
-        let better =
-            best(&ranked, |it| it.0).filter(|it| own.is_none_or(|own| it.0 < (false, own)));
-        better.map(|(_, address)| *address).collect()
+        best(&ranked, |(rank, _)| *rank).copied().collect()
     }
+}
+
+fn entrances(record: &PortRecord) -> Entrances {
+    if record.host.is_some() { Entrances::ThisHost } else { Entrances::AllHosts }
 }
 
 /// The work on the ports of this host.
@@ -320,6 +359,20 @@ impl Overlay {
         if state.traffic < Stage::Sending { state.detours.clone() } else { Detours::new() }
     }
 
+    /// Adds the hosts from which a forwarded connection may arrive unencrypted. A new host is noticed only in the next
+    /// round, which costs its connections a further hop until then.
+    fn sharing(&self, ports: BTreeMap<HostPort, Entrances>) -> Sharing {
+        let mut plain_hosts = BTreeSet::new();
+        let state = self.inner.state.lock();
+        if state.traffic != Stage::On && ports.values().any(|at| *at == Entrances::AllHosts) {
+            let hosts = self.inner.hosts.borrow();
+            plain_hosts.extend(hosts.iter().flatten().map(|(_, host)| host.address));
+            plain_hosts.extend(state.detours.values());
+            plain_hosts.remove(&self.inner.options.address);
+        }
+        Sharing { ports, plain_hosts }
+    }
+
     async fn own_ports_changed(&self, known: &[OwnCopy], detours: &Detours) {
         loop {
             let changed = self.inner.changed.notified();
@@ -369,7 +422,9 @@ impl Ports {
         if must_look {
             facts.used = spawn_blocking(used_ports).await.unwrap_or_default();
         }
-        let Plan { forwards, primaries, problems } = facts.plan(&mut self.last_free, time::now());
+        let Plan { forwards, primaries, shared, problems } =
+            facts.plan(&mut self.last_free, time::now());
+        let sharing = self.overlay.sharing(shared);
         view.report.problems = problems;
         let checked = facts.wanted.iter().map(|(id, own)| ((*id).to_owned(), own.ports.clone()));
         view.report.checked = checked.collect();
@@ -382,8 +437,9 @@ impl Ports {
             to_other_hosts: forwards.values().any(|hosts| !hosts.is_empty()),
         };
         let forwarder = Arc::clone(&self.forwarder);
-        let kept =
-            spawn_blocking(move || forwarder.lock().keep(&forwards, &primaries, is_thorough));
+        let kept = spawn_blocking(move || {
+            forwarder.lock().keep(&forwards, &primaries, &sharing, is_thorough)
+        });
         let error = kept.await.unwrap_or_else(|error| Err(error.into())).err();
         if let Some(why) = error.as_ref().map(|it| format!("ports can't be forwarded: {it}")) {
             if self.last_problem.is_new(&why) {
@@ -432,7 +488,7 @@ mod tests {
 
     #[test]
     fn the_default_address_of_either_host_keeps_a_port_from_being_forwarded() {
-        let wanted = PortRecord { ports: [PORT].into(), host: None };
+        let wanted = PortRecord { ports: [PORT].into(), ..PortRecord::default() };
         for (has_default_address, bindings, is_forwarded) in [
             (true, Bindings::default(), false),
             (true, Bindings { public: [PORT].into(), ..Bindings::default() }, true),
@@ -456,7 +512,7 @@ mod tests {
 
     /// Plans for a service with a ready copy on another host. Returns the number of targets, or the problem.
     fn outcome(own: &[OwnCopy], is_used: bool, last_free: &mut LastFree, now: Instant) -> String {
-        let wanted = PortRecord { ports: [PORT].into(), host: None };
+        let wanted = PortRecord { ports: [PORT].into(), ..PortRecord::default() };
         let offer = offer(Bindings::default());
         let facts = Facts {
             wanted: vec![("shop:web", &wanted)],
@@ -496,6 +552,44 @@ mod tests {
     }
 
     #[test]
+    fn a_balanced_port_leads_to_all_of_the_best_replicas() {
+        // The own replica, the others with whether their hosts are silent, and who gets connections.
+        for (is_balanced, here, others, expected) in [
+            (true, Some(Ready), [(Ready, false), (Ready, false)], "2 3 shared"),
+            (false, Some(Ready), [(Ready, false), (Ready, false)], ""),
+            (true, Some(Ready), [(Ready, true), (Ready, false)], "3 shared"),
+            (true, Some(Ready), [(Ready, false), (Leaving, false)], "2 shared"),
+            (true, Some(Ready), [(Running, false), (Ready, true)], ""),
+            (true, Some(Running), [(Running, false), (Ready, false)], "3"),
+            // A replica that listens only for UDP is never known to be ready.
+            (true, Some(Running), [(Running, false), (Running, false)], "2 3 shared"),
+            (true, Some(Leaving), [(Ready, false), (Ready, false)], "2 3"),
+            (true, Some(Leaving), [(Leaving, false), (Leaving, false)], ""),
+            (true, None, [(Ready, false), (Ready, false)], "2 3"),
+        ] {
+            let wanted = PortRecord { ports: [PORT].into(), host: None, is_balanced };
+            let offers = (2..=3).zip(others).map(|(last, (state, is_silent))| {
+                let address = [10, 0, 0, last].into();
+                (OfferRecord { address, state, ..offer(Bindings::default()) }, is_silent)
+            });
+            let offers: Vec<_> = offers.collect();
+            let offers: Vec<_> =
+                offers.iter().map(|(offer, is_silent)| (offer, *is_silent)).collect();
+            let facts = Facts {
+                wanted: vec![("shop:web", &wanted)],
+                offers: [("shop:web", offers)].into(),
+                own: &[copy("shop:web", here)],
+                ..Facts::default()
+            };
+
+            let plan = facts.plan(&mut LastFree::new(), time::now());
+            let hosts = plan.forwards[&PORT].iter().map(|host| host.octets()[3].to_string());
+            let words: Vec<_> = hosts.chain(plan.shared.keys().map(|_| "shared".into())).collect();
+            assert_eq!(words.join(" "), expected, "{here:?} {others:?}");
+        }
+    }
+
+    #[test]
     fn a_port_stays_forwarded_while_the_own_copy_starts() {
         let (own, mut last_free, now) = ([copy("shop:web", None)], LastFree::new(), time::now());
         assert_eq!(outcome(&own, false, &mut last_free, now), "1");
@@ -515,7 +609,7 @@ mod tests {
             (Some(Ready), Unchecked, Some(Replica), Some(PrimaryAt::Nowhere([other].into()))),
             (Some(Ready), Replica, None, None),
         ] {
-            let wanted = PortRecord { ports: [PORT].into(), host: None };
+            let wanted = PortRecord { ports: [PORT].into(), ..PortRecord::default() };
             let offer = OfferRecord { role: there, ..offer(Bindings::default()) };
             let facts = Facts {
                 wanted: vec![("shop:db", &wanted)],

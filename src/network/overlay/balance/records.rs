@@ -62,6 +62,9 @@ pub struct PortRecord {
     pub ports: BTreeSet<HostPort>,
     /// The host that has them; `None` for every host.
     pub host: Option<String>,
+    /// Whether a host with a ready replica forwards a share of the connections too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_balanced: bool,
 }
 
 /// How much a copy that runs wants new connections. The best state comes first.

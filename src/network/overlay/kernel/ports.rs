@@ -7,6 +7,9 @@
 //! Docker makes iptables drop what the host forwards, and no other table can overrule that. So the
 //! connections get a mark, which a rule of the module `firewall` accepts.
 //!
+//! A port that the replica of this host shares with others has no rule for that replica. Its share of the connections
+//! passes all rules, and reaches those of Docker.
+//!
 //! Docker opens the ports of a replica too. What can't be forwarded to the primary is led to port 0, on which
 //! nothing can listen, so that the kernel refuses it.
 
@@ -17,21 +20,23 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use base::netlink::{Connection, Subsystem};
 use base::nftables::Step::{
-    Address, Differs, Equals, Goto, HasMark, IsBetween, IsForHost, Load, LoadPart, Mark,
-    Masquerade, Meta, Redirect, Translate,
+    Accept, Address, Differs, Equals, Goto, HasMark, IsBetween, IsForHost, IsIn, Load, LoadPart,
+    Mark, Masquerade, Meta, Redirect, Translate,
 };
 use base::nftables::{
-    Chain, Field, Flow, Hook, IPV4, IPV6, Part, Side, Step, Table, TableWriter, forget_flows,
-    has_table, remove_table,
+    Chain, Field, Flow, Hook, IPV4, IPV6, Key, Part, Set, Side, Step, Table, TableWriter,
+    forget_flows, has_table, remove_table,
 };
 use netlink_bindings::nftables::{MetaKeys, PayloadBase};
 pub use netspec::{HostPort, Transport};
 
+use super::filter::{IS_IPV4, WIREGUARD};
 use super::reset::{Prompter, abort_local, cut};
 use crate::firewall::FORWARDED_PORTS;
 
 const TABLE: &CStr = c"portolan-ports";
 const PORTS: &CStr = c"ports";
+const PLAIN_HOSTS: &CStr = c"plain-hosts";
 /// The bit that marks a forwarded connection.
 pub(super) const FORWARDED: u32 = 0x2000;
 const DESTINATION_PORT: Field = Field::new(PayloadBase::TransportHeader, 2, 2);
@@ -48,6 +53,22 @@ fn protocol_number(transport: Transport) -> &'static [u8] {
 
 /// The hosts to which each port leads. A port without any is left to Docker.
 pub(crate) type Forwards = BTreeMap<HostPort, BTreeSet<Ipv4Addr>>;
+
+/// The forwarded ports of which the replica on this host gets an equal share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sharing {
+    pub(crate) ports: BTreeMap<HostPort, Entrances>,
+    /// The other hosts that may forward connections to this one without WireGuard.
+    pub(crate) plain_hosts: BTreeSet<Ipv4Addr>,
+}
+
+/// Which hosts balance a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Entrances {
+    ThisHost,
+    /// A connection that another host has forwarded stays here, or it would wander from host to host.
+    AllHosts,
+}
 
 /// Where the primary of a port's service is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +105,7 @@ pub(crate) struct Forwarder {
     /// `None` until the first call.
     present: Option<Forwards>,
     primaries: Primaries,
+    sharing: Sharing,
     /// Where TCP connections over IPv6 go if their port is forwarded.
     ipv6_entrance: Option<SocketAddr>,
 }
@@ -98,9 +120,12 @@ impl Forwarder {
         &mut self,
         wanted: &Forwards,
         primaries: &Primaries,
+        sharing: &Sharing,
         is_thorough: bool,
     ) -> io::Result<()> {
-        let is_same = self.present.as_ref() == Some(wanted) && self.primaries == *primaries;
+        let is_same = self.present.as_ref() == Some(wanted)
+            && self.primaries == *primaries
+            && self.sharing == *sharing;
         if is_same && (!is_thorough || wanted.is_empty()) {
             return Ok(());
         }
@@ -112,12 +137,13 @@ impl Forwarder {
             let mut first =
                 self.ipv6_entrance.map(|at| to_entrance(wanted, at)).unwrap_or_default();
             first.extend(refusals(primaries)?);
-            self.writer.keep(&table(wanted, first))?;
+            self.writer.keep(&table(wanted, sharing, first))?;
             if is_thorough || present.is_empty() {
                 FORWARDED_PORTS.keep()?;
             }
         }
-        release_flows(&present, wanted)?;
+        release_flows([&present, wanted], [&self.sharing, sharing])?;
+        self.sharing.clone_from(sharing);
         let before = std::mem::replace(&mut self.primaries, primaries.clone());
         if let Err(error) = reset_connections(&before, primaries) {
             tracing::warn!(%error, "cannot reset the connections to a former primary");
@@ -138,9 +164,15 @@ pub(super) fn remove_forwards() -> io::Result<()> {
 }
 
 /// Lets the datagrams of a client choose anew if their port leads elsewhere now.
-fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
-    let ports = before.keys().chain(now.keys());
-    let changed = ports.filter(|it| it.0 == Transport::Udp && before.get(it) != now.get(it));
+fn release_flows(
+    [before, now]: [&Forwards; 2],
+    [shared_before, shared_now]: [&Sharing; 2],
+) -> io::Result<()> {
+    let ports = before.keys().chain(now.keys()).filter(|port| port.0 == Transport::Udp);
+    let changed = ports.filter(|port| {
+        before.get(port) != now.get(port)
+            || shared_before.ports.get(port) != shared_now.ports.get(port)
+    });
     let changed: BTreeSet<_> = changed.collect();
     if changed.is_empty() {
         return Ok(());
@@ -149,9 +181,11 @@ fn release_flows(before: &Forwards, now: &Forwards) -> io::Result<()> {
     own.retain(is_forwardable);
     let is_stale = |flow: &Flow| {
         let port = HostPort(Transport::Udp, flow.port);
+        let is_local = flow.mark & FORWARDED == 0;
         let is_right = match now.get(&port).filter(|hosts| !hosts.is_empty()) {
+            Some(_) if is_local && shared_now.ports.contains_key(&port) => true,
             Some(hosts) => hosts.iter().any(|host| flow.receiver == *host),
-            None => flow.mark & FORWARDED == 0,
+            None => is_local,
         };
         let is_to_port =
             [flow.protocol] == protocol_number(Transport::Udp) && changed.contains(&port);
@@ -252,8 +286,21 @@ fn refusals(primaries: &Primaries) -> io::Result<Vec<Vec<Step<'static>>>> {
     Ok(rules)
 }
 
+/// The rules that leave the connections which other hosts have forwarded to the replica on this one.
+///
+/// Without WireGuard, those look like the connections of any program on the other host, so these stay here too.
+fn from_other_hosts(is_to_port: &[Step<'static>], sharing: &Sharing) -> Vec<Vec<Step<'static>>> {
+    let is_encrypted = [Meta(MetaKeys::Iifname), Equals(WIREGUARD)];
+    let mut rules = vec![[is_to_port, &is_encrypted, &[Accept]].concat()];
+    if !sharing.plain_hosts.is_empty() {
+        let is_plain = [Load(IPV4.address(Side::Source)), IsIn(PLAIN_HOSTS)];
+        rules.push([is_to_port, &IS_IPV4, &is_plain, &[Accept]].concat());
+    }
+    rules
+}
+
 /// The rules in `first` come before those that forward.
-fn table(forwards: &Forwards, first: Vec<Vec<Step<'static>>>) -> Table {
+fn table(forwards: &Forwards, sharing: &Sharing, first: Vec<Vec<Step<'static>>>) -> Table {
     let is_ipv4 = [Meta(MetaKeys::Nfproto), Equals(&[IPV4.number])];
     // The kernel sends no packet from a loopback address to another host.
     let entrance = [Load(DESTINATION_NETWORK), Differs(&[127]), IsForHost, Goto(PORTS)];
@@ -261,13 +308,21 @@ fn table(forwards: &Forwards, first: Vec<Vec<Step<'static>>>) -> Table {
     let all: Vec<_> = forwards.iter().collect();
     let ranges = all.chunk_by(|(one, its), (next, hosts)| {
         (one.0, one.1.checked_add(1), its) == (next.0, Some(next.1), hosts)
+            && sharing.ports.get(one) == sharing.ports.get(next)
     });
     let mut rules = Vec::<Vec<Step<'static>>>::new();
     for range in ranges {
         let ((HostPort(transport, first), hosts), last) = (range[0], range[range.len() - 1].0.1);
         let is_to_port = is_to_ports(*transport, *first, last);
-        // Of n hosts, the first gets one in n connections, and the second one in n - 1 of the rest.
-        for (share, host) in (1..).zip(hosts).collect::<Vec<_>>().into_iter().rev() {
+        let entrances = sharing.ports.get(range[0].0);
+        if entrances == Some(&Entrances::AllHosts) {
+            rules.extend(from_other_hosts(&is_to_port, sharing));
+        }
+
+        // Of n hosts, the first gets one in n connections, and the second one in n - 1 of the rest. If this host
+        // has a share, it is the last one.
+        let last_share = if entrances.is_some() { 2 } else { 1 };
+        for (share, host) in (last_share..).zip(hosts).collect::<Vec<_>>().into_iter().rev() {
             let is_chosen = [LoadPart(0, Part::Random(share)), Equals(&[0; 4])];
             let forward = [Mark(FORWARDED), Address(*host), Translate(Side::Destination, IPV4)];
             rules.push([&is_to_port[..], &is_chosen, &forward].concat());
@@ -280,5 +335,11 @@ fn table(forwards: &Forwards, first: Vec<Vec<Step<'static>>>) -> Table {
         Chain { name: PORTS, hook: None, rules },
         Chain { name: c"leaving", hook: Some(Hook::NewLeaving), rules: leaving },
     ];
-    Table { name: TABLE, sets: Vec::new(), chains }
+
+    let mut sets = Vec::new();
+    if !sharing.plain_hosts.is_empty() {
+        let elements = sharing.plain_hosts.iter().copied().map(Ipv4Addr::to_bits).collect();
+        sets.push(Set { name: PLAIN_HOSTS, key: Key::Ipv4Address, elements });
+    }
+    Table { name: TABLE, sets, chains }
 }

@@ -319,6 +319,7 @@ impl Admin {
                 accepted.templates =
                     templates(&changed.project, |_, service| service.started == accepted.revision);
             }
+            accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
             if is_dry_run {
                 assume_brought_home(&mut state, name, change, blob);
                 if let Some(record) = standby.record {

@@ -78,7 +78,7 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
                         && service.primary.is_none()
                         && service.replicas <= 1
                         && service.upkeep.autoscale.is_none(),
-                    is_balanced: !reach.is_dnsrr && presence.fixed.is_empty(),
+                    is_balanced: reach.wants_address(presence),
                     fixed: presence.fixed.clone(),
                 };
                 let all = wanted.networks.entry(network.clone()).or_default();
@@ -92,7 +92,9 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
             // A stopped service leaves its ports to others, as under Docker Compose.
             if !reach.ports.is_empty() && !project.is_ending && service.goal != Goal::Stopped {
                 let host = (!reach.is_on_all_hosts).then(|| project.home.clone());
-                wanted.ports.insert(id, PortRecord { ports: reach.ports.clone(), host });
+                let ports = reach.ports.clone();
+                let record = PortRecord { ports, host, is_balanced: reach.balances_ports };
+                wanted.ports.insert(id, record);
             }
         }
     }

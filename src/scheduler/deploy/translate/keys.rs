@@ -149,7 +149,7 @@ pub const KEYS: &[(&str, &str)] = &[
         "x-primary",
         "[sends clients to the primary replica](databases.md#send-clients-to-the-primary)",
     ),
-    ("x-publish", "`all` publishes fixed host ports on every host; `home` is the default"),
+    ("x-publish", "`home` (default), `all` and [`balanced`](load-balancing.md#published-ports)"),
     ("x-rebalance", "`false` excludes the service from [rebalancing](autoscaling.md#rebalancing)"),
     ("x-shared", "belongs on a volume: [all hosts reach its storage](volumes.md#volume-plugins)"),
     (

@@ -73,6 +73,10 @@ impl Draft<'_> {
                 "replaces one replica at a time; remove parallelism",
             ),
             (
+                record.reach.balances_ports,
+                "leads all connections to one replica; remove balanced from x-publish",
+            ),
+            (
                 record.routes.iter().any(|route| route.options.is_sticky),
                 "leads all requests to one replica; remove sticky",
             ),

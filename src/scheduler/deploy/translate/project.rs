@@ -20,6 +20,8 @@ pub struct Context {
     pub is_fleet_old: bool,
     /// Whether one is too old for `pre_start`.
     pub lacks_pre_start: bool,
+    /// Whether a server or a host would ignore `x-publish: balanced`.
+    pub lacks_balanced_ports: bool,
     /// Whether the packets of containers are encrypted between hosts.
     pub is_traffic_encrypted: bool,
     /// Whether the project's folder is on the home host, because the command runs there.

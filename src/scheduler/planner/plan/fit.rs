@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fleet_types::limits::CONTAINERS_A_HOST_MAX;
-use fleet_types::{Constraint, Port, Resources, Service, Standing, State, Wanted};
+use fleet_types::{Port, Resources, Service, Standing, State, Wanted};
 
 use super::view::PlanningView;
 use crate::reasons::Unfit;
@@ -103,12 +103,6 @@ fn count(state: &State) -> BTreeMap<&str, Load<'_>> {
     loads
 }
 
-/// Whether a host meets a constraint.
-pub(crate) fn meets(state: &State, host: &str, constraint: &Constraint) -> bool {
-    let value = state.attribute(host, &constraint.attribute);
-    value.is_some_and(|value| value.eq_ignore_ascii_case(&constraint.value)) == constraint.is_equal
-}
-
 /// Checks what a host is, whether or not it is up.
 pub(super) fn suits<'a>(
     view: &PlanningView<'a>,
@@ -118,7 +112,7 @@ pub(super) fn suits<'a>(
     let state = view.state;
     let record = state.hosts.get(host).ok_or(Unfit::Unknown)?;
     for constraint in &service.placement.constraints {
-        if !meets(state, host, constraint) {
+        if !state.meets(host, constraint) {
             return Err(Unfit::Constraint(constraint));
         }
     }

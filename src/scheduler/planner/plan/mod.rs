@@ -67,7 +67,6 @@ pub use draft::Plan;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use dry_run::carry_out;
 pub use dry_run::dry_run;
-pub(crate) use fit::meets;
 pub use losses::{Slowdown, find_losses};
 pub use planner::plan;
 pub(crate) use standby::{check_standby_host, have_users_stopped, stopping_time};

@@ -51,8 +51,7 @@ pub(super) fn check(state: &State, name: &str, record: &Standby, host: &str) -> 
     }
 
     let mut constraints = record.rule.constraints.iter();
-    if let Some(unmet) = constraints.find(|constraint| !crate::plan::meets(state, host, constraint))
-    {
+    if let Some(unmet) = constraints.find(|constraint| !state.meets(host, constraint)) {
         return Err(Misfit::Constraint(unmet.clone()));
     }
     check_standby_host(state, name, host).map_err(Misfit::Service)

@@ -8,7 +8,6 @@ use std::fmt;
 use fleet_types::{Project, Service, State, Volume, peers};
 
 use crate::mounts::needs_home;
-use crate::plan::meets;
 
 /// What prevents the outage of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +53,7 @@ impl Remedy {
             return Some(Self::AnotherHost);
         }
         let constraints = &service.placement.constraints;
-        if !others.any(|other| constraints.iter().all(|own| meets(state, other, own))) {
+        if !others.any(|other| constraints.iter().all(|own| state.meets(other, own))) {
             return Some(Self::Constraints);
         }
 

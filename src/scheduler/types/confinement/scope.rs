@@ -61,6 +61,7 @@ impl Scope {
             is_away: all.is_away,
             knows_forward_auth: all.knows_forward_auth,
             knows_pre_start: all.knows_pre_start,
+            knows_balanced_ports: all.knows_balanced_ports,
             ..Host::default()
         }
     }

@@ -66,6 +66,9 @@ pub struct Host {
     /// Whether it is new enough for `pre_start`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub knows_pre_start: bool,
+    /// Whether it is new enough for `x-publish: balanced`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub knows_balanced_ports: bool,
     /// Whether it can keep data with `x-standby`; `None` if its agent is too old for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<crate::standby::Support>,

@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use netspec::HostPort;
 use serde::{Deserialize, Serialize};
 
+use super::project::Network;
+
 /// The names, addresses and ports of a service as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -18,6 +20,24 @@ pub struct Reach {
     pub ports: BTreeSet<HostPort>,
     /// Whether every host has these ports (`x-publish: all`).
     pub is_on_all_hosts: bool,
+    /// Whether a host with a replica shares the connections to these ports with the others (`x-publish: balanced`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub balances_ports: bool,
+}
+
+impl Reach {
+    /// Whether the service asks for a virtual address in the network in which it has this `presence`.
+    pub fn wants_address(&self, presence: &Presence) -> bool {
+        !self.is_dnsrr && presence.fixed.is_empty()
+    }
+}
+
+impl Network {
+    /// Whether it is large enough to give services virtual addresses. One that gets a free subnet is.
+    pub fn has_service_addresses(&self) -> bool {
+        let range = self.options.range.or(self.subnet).or(self.former_subnet);
+        range.is_none_or(netspec::has_service_addresses)
+    }
 }
 
 /// A service in one network.

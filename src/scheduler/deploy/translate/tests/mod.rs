@@ -6,6 +6,7 @@ mod folder;
 mod ingress;
 mod placement;
 mod primary;
+mod reach;
 mod refusals;
 mod selection;
 mod shared_volumes;
