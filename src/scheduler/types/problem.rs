@@ -84,6 +84,8 @@ pub enum Problem {
     VolumesHeld { volumes: String, kind: Kind },
     /// Another host than that of a volume has one with the same name, which no service uses.
     VolumeTwin { project: String, volume: String, host: String, twin_host: String },
+    /// A host has content of an anonymous volume whose replica went on without it.
+    LeftBehind { project: String, volume: String, host: String },
     /// Two copies with data of their own are on one host. `volumes` are those of the second one.
     CopiesTogether { project: String, containers: [String; 2], host: String, volumes: Vec<String> },
     /// Services that are probably members of one cluster share a host.
@@ -159,6 +161,7 @@ impl Problem {
             | Self::TwoPrimaries { project, .. }
             | Self::JobStalled { project, .. }
             | Self::VolumeTwin { project, .. }
+            | Self::LeftBehind { project, .. }
             | Self::CopiesTogether { project, .. }
             | Self::PeersTogether { project, .. }
             | Self::RouteRefused { project, .. }
@@ -182,6 +185,7 @@ impl Problem {
             | Self::CopiesTogether { .. }
             | Self::PeersTogether { .. }
             | Self::LostWrites { .. }
+            | Self::LeftBehind { .. }
             | Self::Ingress(IngressProblem::Leaving { .. }) => true,
             Self::Standby { condition, .. } => condition.is_warning(),
             _ => false,
@@ -317,6 +321,11 @@ impl fmt::Display for Problem {
                 volumes.join(" ")
             ),
             Self::PeersTogether { project, why } => write!(f, "in {project}, {why}"),
+            Self::LeftBehind { volume, host, .. } => write!(
+                f,
+                "{host} has content of an anonymous volume whose replica has gone on without it; \
+                 \"portolan volume backup {volume} FILE\" exports it, and \"portolan volume rm {volume}\" deletes it"
+            ),
             Self::VolumeTwin { volume, host, twin_host, .. } => write!(
                 f,
                 "the data of volume {volume} is on {host}, but {twin_host} has another volume with \

@@ -166,6 +166,7 @@ impl Summary {
             problems.extend(crate::copy_problems::of(state, project));
         }
         problems.extend(crate::volumes::twins(state));
+        problems.extend(crate::volumes::left_behind(state));
         problems.extend(
             crate::backups::problems(state, state.now).into_iter().map(|(_, problem)| problem),
         );

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::instance::Instance;
 use super::role::{HandoverResult, Role};
 use super::update::RolloutStatus;
+use crate::volumes::AnonymousVolume;
 
 /// The [`Report::start_allowance`] of a container without a longer start period.
 const START_ALLOWANCE_MIN: Duration = Duration::from_secs(30);
@@ -83,6 +84,9 @@ pub struct Report {
     pub ports: Vec<String>,
     /// Why it has data that only this host has, such as a travelling file that it has changed.
     pub keeps_data: Option<String>,
+    /// Its anonymous volumes by their paths in it, if nothing else is a reason for `keeps_data`. Older agents report none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub anonymous: BTreeMap<String, AnonymousVolume>,
     /// A read-only path of the project that was replaced under its mount, so that it still has the old one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_path: Option<String>,

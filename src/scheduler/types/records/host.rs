@@ -66,6 +66,9 @@ pub struct Host {
     /// Whether it is new enough for `pre_start`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub knows_pre_start: bool,
+    /// Whether it is new enough to give a container the anonymous volumes that a move has brought.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub takes_anonymous_volumes: bool,
     /// Whether it is new enough for `x-publish: balanced`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub knows_balanced_ports: bool,

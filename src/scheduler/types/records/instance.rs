@@ -20,6 +20,7 @@ use super::project::Restart;
 use super::role::Handover;
 use super::update::{RolloutCheck, RolloutStatus};
 use super::upkeep::{Healing, JobRun, Move};
+use crate::volumes::Luggage;
 
 /// One copy of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +66,9 @@ pub struct Instance {
     /// Those of its own volumes that have had data. If one is gone, its host must not create it anew.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub needed_volumes: BTreeSet<String>,
+    /// Its anonymous volumes, from the begin of a move until it has a container again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub luggage: Option<Luggage>,
 }
 
 impl Instance {
@@ -133,6 +137,10 @@ pub struct OrderOptions {
     /// volume leaves the host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub vacates: bool,
+    /// For an order that removes the container because its anonymous volumes are empty: the host only stops it if they
+    /// have content by then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub spares_content: bool,
     /// For [`Wanted::Run`]: whether the steps of `pre_start` come before the start that this order asks for.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub runs_pre_start: bool,

@@ -39,6 +39,9 @@ pub struct Placement {
     /// What kind of data that is; `None` if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stays_for: Option<OwnData>,
+    /// Whether that is [`OwnData::Named`] only because `x-backup` saves its anonymous volumes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backs_up_anonymous: bool,
     /// The full names of the named volumes that its copies share.
     pub volumes: BTreeSet<String>,
     /// The named volumes of which each copy has its own.
@@ -54,6 +57,11 @@ impl Placement {
     /// Whether the first copy goes to the rest of its project, which is at home if it has room there.
     pub fn gathers(&self) -> bool {
         !self.packs && !self.spreads
+    }
+
+    /// Whether anonymous volumes are the only reason for [`Self::stays`].
+    pub fn stays_only_for_anonymous(&self) -> bool {
+        self.stays_for == Some(OwnData::Anonymous) || self.backs_up_anonymous
     }
 
     /// Keeps the service on the home host, because it mounts the path with this name. An earlier reason stays.

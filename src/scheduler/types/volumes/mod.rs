@@ -4,6 +4,8 @@
 //! steps (`planner::transfers`), so it outlives both the command and the leader. While it lasts, the planner keeps
 //! the volume's users stopped. The data itself travels between hosts (`engines::volumes`, `host::volumes`).
 //!
+//! A move also takes the anonymous volumes of the users along. `anonymous` says when these count as data.
+//!
 //! # Invariants
 //!
 //! - **Data arrives under another name**, `NAME.incoming-ID`. One rename on the disk gives it the volume's
@@ -14,12 +16,15 @@
 //!   renamed its copy to `NAME.old-TIME`.
 //! - **Only unfinished copies are deleted.**
 
+mod anonymous;
 mod change;
 mod records;
 mod together;
 mod twins;
 pub mod view;
 
+pub(crate) use anonymous::left_behind;
+pub use anonymous::{AnonymousVolume, Luggage, MovedReplica, left_behind_name};
 pub use change::{Conversion, ConversionPlan, Intent, VolumeChange};
 pub use records::{
     KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,

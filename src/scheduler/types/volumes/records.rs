@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use record::{Raw, Record as _};
 use serde::{Deserialize, Serialize};
 
+use super::anonymous::MovedReplica;
 use crate::api::Decision;
 use crate::records::VolumeHost;
 use crate::state::State;
@@ -46,6 +47,9 @@ pub struct Transfer {
     /// Further services that count as users, as `PROJECT/SERVICE`, because their data is in no named volume.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub services: BTreeSet<String>,
+    /// The replicas that a move takes along with their anonymous volumes. It may have these and no named volume.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<MovedReplica>,
     /// The host that has them before; `None` for a new volume.
     pub from: Option<String>,
     /// The host that has them afterwards.
@@ -134,8 +138,21 @@ impl Transfer {
         if self.converts() {
             self.renames.iter().collect()
         } else {
-            self.volumes.iter().map(|volume| (volume, volume)).collect()
+            self.all_volumes().into_iter().map(|volume| (volume, volume)).collect()
         }
+    }
+
+    /// Its named and anonymous volumes. Replicas may share one of the latter through `volumes_from`.
+    pub fn all_volumes(&self) -> BTreeSet<&String> {
+        let anonymous = self.replicas.iter().flat_map(|replica| replica.volumes.values());
+        self.volumes.iter().chain(anonymous).collect()
+    }
+
+    /// The replicas of a service that it takes along.
+    pub fn replicas_of(&self, project: &str, service: &str) -> impl Iterator<Item = &MovedReplica> {
+        self.replicas
+            .iter()
+            .filter(move |replica| replica.project == project && replica.service == service)
     }
 
     /// The name under which the data of a volume arrives.
@@ -147,6 +164,10 @@ impl Transfer {
     pub fn names(&self) -> String {
         if self.converts() {
             return self.renames.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        }
+        if self.volumes.is_empty() && !self.replicas.is_empty() {
+            let containers = self.replicas.iter().map(|replica| replica.container.as_str());
+            return containers.collect::<Vec<_>>().join(", ");
         }
         let names = if self.volumes.is_empty() { &self.services } else { &self.volumes };
         names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
