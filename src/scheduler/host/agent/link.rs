@@ -46,6 +46,8 @@ pub(super) struct Desired {
     pub assignments: Option<Arc<Assignments>>,
     /// When singletons have to stop, unless the lease is renewed.
     pub singletons_until: Instant,
+    /// What this host has reported before the agent started. It is read before the first assignments.
+    pub earlier_statuses: Option<Arc<Statuses>>,
 }
 
 /// What the store should have of this host.
@@ -107,8 +109,8 @@ impl HostAgent {
         standbys: Option<Standbys>,
         mut shutdown: Shutdown,
     ) {
-        let first =
-            Desired { assignments: None, singletons_until: time::now() + SINGLETON_PATIENCE };
+        let singletons_until = time::now() + SINGLETON_PATIENCE;
+        let first = Desired { assignments: None, singletons_until, earlier_statuses: None };
         let (desired, observed) =
             (watch::Sender::new(first), watch::Sender::new(Observed::default()));
         let runtime = Arc::new(runtime);
@@ -204,6 +206,11 @@ impl HostAgent {
         has_lease: &mut bool,
     ) -> Result<Infallible, LinkError> {
         let (client, name) = (&self.client, &self.name);
+        if desired.borrow().earlier_statuses.is_none() {
+            let statuses = Arc::new(self.earlier_statuses().await?);
+            desired.send_modify(|desired| desired.earlier_statuses = Some(statuses));
+        }
+
         let live = store::records::<Raw>(client, keys::LIVE);
         let earlier = live.get(name).await?.and_then(|stored| stored.lease());
         let asked = time::now();
@@ -237,6 +244,17 @@ impl HostAgent {
             never = standby.follow() => match never {},
             failed = self.keep_publishing(&lease, host, observed) => failed,
         }
+    }
+
+    /// The reports in the store, unless they come from an earlier host with this name.
+    async fn earlier_statuses(&self) -> Result<Statuses, LinkError> {
+        let record = store::records::<Host>(&self.client, keys::HOST).get(&self.name).await?;
+        if record.is_none_or(|record| record.value.id != self.id) {
+            return Ok(Statuses::new());
+        }
+
+        let statuses = store::records_of::<Status>(&self.client, keys::STATUS, &self.name);
+        Ok(values(statuses.list().await?))
     }
 
     async fn follow(&self, desired: &watch::Sender<Desired>) -> Infallible {
@@ -293,11 +311,6 @@ impl HostAgent {
         let (client, name) = (&self.client, &self.name);
         let hosts = store::records::<Host>(client, keys::HOST);
         let statuses = store::records_of::<Status>(client, keys::STATUS, name);
-        let values = |all: BTreeMap<String, Stored<Status>>| -> Statuses {
-            all.into_iter()
-                .map(|(project, stored)| (project.into(), Arc::new(stored.value)))
-                .collect()
-        };
         let mut stored = values(statuses.list().await?);
         let mut compare_at = time::now() + time::jitter(COMPARISON_INTERVAL, 1, time::random());
         loop {
@@ -341,6 +354,10 @@ impl HostAgent {
             }
         }
     }
+}
+
+fn values(all: BTreeMap<String, Stored<Status>>) -> Statuses {
+    all.into_iter().map(|(project, stored)| (project.into(), Arc::new(stored.value))).collect()
 }
 
 /// Tells the checks of roles which copies may get clients. After an absence, another copy may have newer data, so

@@ -6,7 +6,7 @@
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
-//! `projects` says which projects have to be compared.
+//! `projects` says which projects have to be compared, and `removed` which containers a user has removed for good.
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
 //! `handover` makes a primary give up its role.
 //!
@@ -18,6 +18,7 @@ mod last_lines;
 mod link;
 mod projects;
 mod reconcile;
+mod removed;
 mod rollout_check;
 mod route_ports;
 mod sampling;

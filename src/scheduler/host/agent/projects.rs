@@ -48,12 +48,23 @@ impl Project {
 pub(super) struct Projects {
     all: BTreeMap<Arc<str>, Project>,
     assignments: Arc<Assignments>,
+    has_resumed: bool,
 }
 
 impl Projects {
     /// Returns a project, and adds it if it is new.
     pub(super) fn get(&mut self, name: &str) -> &mut Project {
         self.all.entry(name.into()).or_default()
+    }
+
+    /// Goes on from the reports of the last agent. Only the first call has an effect.
+    pub(super) fn resume(&mut self, statuses: &Statuses) {
+        if std::mem::replace(&mut self.has_resumed, true) {
+            return;
+        }
+        for (name, status) in statuses {
+            self.get(name).status = Some(Arc::clone(status));
+        }
     }
 
     pub(super) fn follow_containers(&mut self, containers: &Containers) {

@@ -15,6 +15,7 @@ use super::images::{Readiness, Templates};
 use super::last_lines::LastLines;
 use super::link::{Desired, Observed};
 use super::projects::{Project, Projects};
+use super::removed::removed_container;
 use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
 use super::work::{Key, StepInput, Work};
@@ -144,6 +145,9 @@ impl<R: Runtime> Reconciler<R> {
             self.fence(desired.singletons_until, project);
         }
         let Some(assignments) = &desired.assignments else { return Observed::default() };
+        if let Some(statuses) = &desired.earlier_statuses {
+            projects.resume(statuses);
+        }
         projects.follow_assignments(assignments);
         let mut statuses = BTreeMap::new();
         for (name, project) in projects.due(now) {
@@ -179,7 +183,8 @@ impl<R: Runtime> Reconciler<R> {
             let foreign = self.work.foreign(name, assignment);
             let found = by_instance(assignment, project.containers.iter().chain(&foreign));
             let may_start_singletons = now + START_MARGIN < desired.singletons_until;
-            self.compare_project(name, assignment, &found, may_start_singletons)
+            let last = project.status.as_deref();
+            self.compare_project(name, assignment, (&found, last), may_start_singletons)
         } else {
             let error = "a newer version leads the scheduler; upgrade this host".to_owned();
             Status { error: Some(error), ..Status::default() }
@@ -241,7 +246,7 @@ impl<R: Runtime> Reconciler<R> {
         &mut self,
         project: &str,
         assignment: &Assignment,
-        found: &Found<'_>,
+        (found, last): (&Found<'_>, Option<&Status>),
         may_start_singletons: bool,
     ) -> Status {
         let mut status = Status::default();
@@ -267,6 +272,13 @@ impl<R: Runtime> Reconciler<R> {
             let containers = found.get(name.as_str()).map_or(&[][..], Vec::as_slice);
             let (spares, containers) = split_spares(instance, containers);
             let (key, containers) = (Key::new(project, name), containers.as_slice());
+            let last_report = last.and_then(|last| last.reports.get(name));
+            if let Some(removed) = removed_container(instance, containers, last_report) {
+                let rollout_status = self.check_rollout(&key, instance, &[&removed]);
+                status.reports.insert(name.clone(), Report { rollout_status, ..removed.report });
+                continue;
+            }
+
             let rollout_status = self.check_rollout(&key, instance, containers);
             let is_unproven = rollout_status.as_ref().is_some_and(|(_, status)| !status.works());
             let owes_start = self.work.owes_start(&key, instance, containers);

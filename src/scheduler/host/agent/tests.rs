@@ -1,4 +1,4 @@
-//! Which projects the reconciler compares. A comparison makes a new status, so the same allocation means there was none.
+//! The reconciler with a simulated Engine. A comparison makes a new status, so the same allocation means there was none.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use base::model::{Consistency, Feature, Index, Query, Unavailable};
 use base::time;
 use client::{Backend, Client, Request, Response};
 use engines::standby::Dataset;
-use fleet_types::{Assignment, Instance, Phase, Wanted};
+use fleet_types::{Assignment, Instance, Phase, Restart, Wanted};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::link::{Desired, Observed};
+use super::link::{Desired, Observed, Statuses};
 use super::reconcile::{PAUSE_MAX, Reconciler};
 use crate::runtime::{Creation, Runtime as _};
 use crate::simulated::{Engine, Program};
@@ -71,7 +71,8 @@ async fn a_project_at_rest_is_compared_only_for_its_own_changes_and_at_intervals
     let engine = Engine::new("h1", Duration::ZERO);
     let assignments = Some(Arc::new([start(&engine, "a").await, start(&engine, "b").await].into()));
     let singletons_until = time::now() + PAUSE_MAX * 3 / 2;
-    let desired = watch::Sender::new(Desired { assignments, singletons_until });
+    let desired = Desired { assignments, singletons_until, earlier_statuses: None };
+    let desired = watch::Sender::new(desired);
     let observed = watch::Sender::new(Observed::default());
     let after = async |pause| {
         sleep(pause).await;
@@ -97,6 +98,73 @@ async fn a_project_at_rest_is_compared_only_for_its_own_changes_and_at_intervals
         () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
         () = Box::pin(story) => {}
     }
+}
+
+/// An order to run the container `a`, for an agent whose predecessor has made the `earlier` reports.
+fn desired(order: u64, restart: Restart, earlier: Option<&Statuses>) -> Desired {
+    let mut instance = Instance { wanted: Wanted::Run, order, ..Instance::default() };
+    instance.spec.restart = restart;
+    let instances = [("a".to_owned(), instance)].into();
+    let assignment = Arc::new(Assignment { instances, ..Assignment::default() });
+    Desired {
+        assignments: Some(Arc::new([("a".to_owned(), Some(assignment))].into())),
+        singletons_until: time::now() + PAUSE_MAX,
+        earlier_statuses: earlier.cloned().map(Arc::new),
+    }
+}
+
+/// Runs a new agent for two seconds, and returns its last reports. `meanwhile` happens after the first second.
+async fn run_agent(
+    engine: &Engine,
+    desired: Desired,
+    meanwhile: impl Future<Output = ()>,
+) -> Statuses {
+    let desired = watch::Sender::new(desired);
+    let observed = watch::Sender::new(Observed::default());
+    let story = async {
+        sleep(Duration::from_secs(1)).await;
+        meanwhile.await;
+        sleep(Duration::from_secs(1)).await;
+    };
+    let reconciler = Reconciler::new(Arc::new(engine.clone()), Client::local(Silent));
+    tokio::select! {
+        () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
+        () = Box::pin(story) => {}
+    }
+    observed.borrow().statuses.clone().unwrap()
+}
+
+/// Removes all containers so fast that the host sees no exit.
+async fn remove_all(engine: &Engine) {
+    for (container, program) in engine.contents() {
+        engine.crash(&program.name);
+        engine.remove(&container.report.id, false).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_container_has_ended_unless_it_has_a_restart_policy_or_a_new_order() {
+    let engine = Engine::new("h1", Duration::ZERO);
+    start(&engine, "a").await;
+    let running = run_agent(&engine, desired(1, Restart::Never, None), async {}).await;
+    assert_eq!(outcome(&running), (1, Phase::Running, 0));
+    let watched = run_agent(&engine, desired(1, Restart::Never, None), remove_all(&engine)).await;
+    assert_eq!(outcome(&watched), (1, Phase::Exited, 137));
+
+    // The container was removed while no agent ran. An order of 0 says that the host is about to create it.
+    for (order, restart, expected) in [
+        (1, Restart::Never, (1, Phase::Exited, 137)),
+        (1, Restart::OnFailure, (0, Phase::Absent, 0)),
+        (2, Restart::Never, (0, Phase::Absent, 0)),
+    ] {
+        let found = run_agent(&engine, desired(order, restart, Some(&running)), async {}).await;
+        assert_eq!(outcome(&found), expected, "{order} {restart:?}");
+    }
+}
+
+fn outcome(statuses: &Statuses) -> (u64, Phase, i64) {
+    let report = &statuses["a"].reports["a"];
+    (report.order, report.phase, report.exit_code)
 }
 
 #[test]

@@ -67,10 +67,15 @@ impl Updater<'_, '_> {
                 .filter_map(fleet_types::ingress::Route::needed_port)
                 .collect(),
         };
+        // While the containers that it uses are unknown, it still uses those with which it was created.
+        let attachment_hash = match target.attachment_hash {
+            0 => instance.basis.attachment_hash,
+            known => known,
+        };
         next.basis = Basis {
             revision: self.view.project.revision,
             restart_hash: target.restart_hash,
-            attachment_hash: target.attachment_hash,
+            attachment_hash,
         };
         next.history.ended = None;
         next.options.vacates = false;

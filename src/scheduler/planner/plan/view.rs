@@ -88,6 +88,8 @@ pub(super) struct Target {
     pub restart_hash: u64,
     /// See [`fleet_types::Basis::attachment_hash`]. It is also 0 while one of those containers changes.
     pub attachment_hash: u64,
+    /// Whether one of those containers was removed and stays away. A container that uses it can't start again.
+    pub has_lost_attachment: bool,
 }
 
 impl Target {
@@ -251,15 +253,25 @@ impl<'a> PlanningView<'a> {
     pub(super) fn is_outdated(&self, instance: &Instance) -> bool {
         let target = self.target(&instance.service);
         let are_known = instance.basis.attachment_hash != 0 && target.attachment_hash != 0;
-        !target.has(&instance.incarnation)
-            || are_known && instance.basis.attachment_hash != target.attachment_hash
+        let has_new_attachment =
+            are_known && instance.basis.attachment_hash != target.attachment_hash;
+        !target.has(&instance.incarnation) || has_new_attachment && !self.stays_ended(instance)
+    }
+
+    /// Whether a container has ended for good, and no command has asked for it since.
+    fn stays_ended(&self, instance: &Instance) -> bool {
+        let service = self.project.services.get(&instance.service);
+        let last_command = service.map_or(0, |service| service.started.max(service.restarted));
+        instance.wanted == Wanted::Keep && last_command <= instance.basis.revision
     }
 
     /// Whether a container has to be restarted.
     pub(super) fn needs_restart(&self, service: &Service, instance: &Instance) -> bool {
+        let target = self.target(&instance.service);
         service.restarted > instance.basis.revision
             || instance.wanted == Wanted::Run
-                && instance.basis.restart_hash != self.target(&instance.service).restart_hash
+                && instance.basis.restart_hash != target.restart_hash
+                && !target.has_lost_attachment
     }
 
     /// Whether the order of a container includes all commands for its service.
@@ -332,7 +344,7 @@ fn add_target<'a>(project: &'a Project, name: &'a str, targets: &mut BTreeMap<&'
     }
     targets.insert(
         name,
-        Target { version: format!("{version:016x}"), restart_hash, attachment_hash: 0 },
+        Target { version: format!("{version:016x}"), restart_hash, ..Target::default() },
     );
 }
 
@@ -351,6 +363,8 @@ fn add_attachments(
             continue;
         };
         are_running &= other.is_order_done() && !other.report.id.is_empty();
+        target.has_lost_attachment |= other.report.id.is_empty()
+            && matches!(other.instance.wanted, Wanted::Keep | Wanted::Stop);
         ids = mix(ids, &other.report.id);
         if dependency.restarts {
             target.restart_hash = mix(target.restart_hash, &other.report.started_at);

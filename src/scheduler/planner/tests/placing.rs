@@ -221,6 +221,42 @@ fn a_container_follows_the_one_whose_namespace_it_shares() {
     assert_ne!(fleet.report("p-app-1").id, id);
 }
 
+/// What a host reports after `docker rm -f`: an exit, and then no container.
+fn remove_by_hand(fleet: &mut Fleet, name: &str) {
+    fleet.report(name).phase = Phase::Exited;
+    fleet.report(name).exit_code = 137;
+    fleet.settle();
+    let order = fleet.report(name).order;
+    *fleet.report(name) = fleet_types::Report { order, ..Default::default() };
+    fleet.cut(&[], 0);
+}
+
+#[test]
+fn a_removal_by_hand_starts_neither_side_of_a_shared_namespace_until_the_next_up() {
+    let on_vpn = json!({"vpn": {"is_attached": true, "restarts": true}});
+    let project = json!({"vpn": {}, "app": {"depends_on": on_vpn}});
+    let mut fleet = Fleet::new(1);
+    fleet.up(&project);
+    // The simulated host would give the next container the same id.
+    fleet.report("p-vpn-1").id = "first".to_owned();
+    fleet.cut(&[], 0);
+
+    // The application could not start again without the namespace.
+    let id = fleet.report("p-app-1").id.clone();
+    remove_by_hand(&mut fleet, "p-vpn-1");
+    assert_eq!(fleet.ordered(Wanted::Run), [""; 0]);
+    fleet.up(&project);
+    assert_eq!(fleet.ordered(Wanted::Run), ["vpn-1", "app-1"]);
+    assert_ne!(fleet.report("p-app-1").id, id, "it would stay in the old namespace");
+
+    remove_by_hand(&mut fleet, "p-app-1");
+    fleet.report("p-vpn-1").id = "another".to_owned();
+    fleet.cut(&[], 0);
+    assert_eq!(fleet.ordered(Wanted::Run), [""; 0]);
+    fleet.up(&project);
+    assert_eq!(fleet.ordered(Wanted::Run), ["app-1"]);
+}
+
 #[test]
 fn up_brings_a_fixed_port_home_and_reports_a_constraint_that_it_cannot_meet() {
     let mut fleet = Fleet::new(2);
