@@ -83,6 +83,24 @@ pub fn compose_service<S: BuildHasher>(
     Some((labels.get(COMPOSE_PROJECT)?, labels.get(COMPOSE_SERVICE)?))
 }
 
+/// Whether a container with these labels and variables is meant for a reverse proxy that finds it through the Engine's
+/// socket: Traefik, caddy-docker-proxy, caddy-gen or nginx-proxy. Each variable has the form `NAME=VALUE`.
+pub fn is_for_proxy<'a>(
+    labels: impl Iterator<Item = (&'a str, &'a str)>,
+    mut variables: impl Iterator<Item = &'a str>,
+) -> bool {
+    let mut for_traefik = false;
+    let mut is_traefik_off = false;
+    for (name, value) in labels {
+        if name.starts_with("caddy") || name.starts_with("virtual.") {
+            return true;
+        }
+        for_traefik |= name.starts_with("traefik.");
+        is_traefik_off |= name == "traefik.enable" && value == "false";
+    }
+    for_traefik && !is_traefik_off || variables.any(|variable| variable.starts_with("VIRTUAL_HOST"))
+}
+
 /// A container's name among those that the Engine lists. The others are those of links, such as `/web/db`.
 pub fn own_name(names: &[String]) -> &str {
     let mut names = names.iter().map(|name| name.trim_start_matches('/'));

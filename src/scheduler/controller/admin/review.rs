@@ -6,7 +6,7 @@ use client::{Raw, Record as _, Stored};
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::secrets::Secrets;
 use fleet_types::{Project, State, keys};
-use planner::commands::{Changed, LostVariables};
+use planner::commands::{Changed, LostVariables, proxy_warnings};
 
 use super::error::{AdminError, refuse};
 use super::sender::Sender;
@@ -82,6 +82,8 @@ impl<'a> Command<'a> {
         }
         accepted.warnings.extend(lost.defaulted_sentence());
         accepted.warnings.extend(self.too_few_servers(deployment));
+        let after = (self.project, &changed.project);
+        accepted.warnings.extend(proxy_warnings(self.state, after, &blob));
 
         accepted.changes = differences::summaries(before, &changed.project, deployment, &blob);
         for (service, paths) in &changed.kept_modes {
