@@ -172,6 +172,7 @@ impl HostAgent {
             knows_replication: true,
             knows_forward_auth: true,
             knows_pre_start: true,
+            knows_balanced_ports: true,
             ..host
         }
     }
