@@ -47,6 +47,7 @@ fn no_routine_costs_a_row_and_the_database_needs_no_agent() {
     start_cluster(&[server, worker], 1);
     let story = Story { server, worker, app: Project::new(server, "app", SINGLE) };
 
+    story.up_names_what_the_loss_of_a_host_would_stop();
     story.one_volume_becomes_two();
     story.rename_the_key();
     story.test_a_backup();
@@ -67,6 +68,21 @@ impl Story<'_> {
     fn await_page(&self, address: &str, text: &str) {
         let line = format!("[ $(docker exec app-db-2 timeout 3 wget -qO- {address}) = {text} ]");
         self.server.wait_for_success(&line, seconds(30));
+    }
+
+    fn up_names_what_the_loss_of_a_host_would_stop(&self) {
+        let notes = Project::new(self.server, "notes", SINGLE);
+        let notes = Project { prelude: "export PLACE=node.platform.os==linux", ..notes };
+        for is_new in [true, false] {
+            let up = notes.shell("compose up -d");
+            let last = up.stderr.lines().last().unwrap_or_default();
+            let is_named =
+                last.starts_with("The loss of h1 would stop db. Prevented by: x-standby");
+            assert_eq!(is_named, is_new, "{up:?}");
+        }
+
+        let again = notes.shell("compose down; compose up -d; compose down -v");
+        assert!(again.contains("would stop db"), "{again:?}");
     }
 
     fn one_volume_becomes_two(&self) {
