@@ -1,7 +1,7 @@
 //! What `up` removes before it deploys: containers whose anonymous volumes are renewed, and named volumes whose
 //! definitions have changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
@@ -11,13 +11,11 @@ use cli_base::console::Console;
 use deploy::FleetSnapshot;
 use engines::Engines as _;
 use fleet_types::api::{Change, Deployment, Manner};
-use fleet_types::labels::{COMPOSE_HASH, DECLARED};
-use fleet_types::standby::{Part, Standby};
-use fleet_types::template::NamedVolume;
 
 use super::containers::engine_error;
 use super::deployment::is_yes;
 use super::removal::{Steps, hosts_of_volume};
+use super::volume_changes::{Consent, Difference, differing_volumes};
 
 /// The flags of `up` that let it give data up.
 pub(super) struct Renewal<'a> {
@@ -27,13 +25,6 @@ pub(super) struct Renewal<'a> {
     pub(super) anonymous: Option<&'a [String]>,
     /// Whether `--yes` is given.
     pub(super) is_agreed: bool,
-}
-
-/// Whether a volume has a standby, or is moving in or out.
-fn is_in_standby(record: &Standby, volume: &str) -> bool {
-    let part = Part::Volume(volume.to_owned());
-    record.has_volume(volume)
-        || record.conversion.as_ref().is_some_and(|conversion| conversion.parts.contains(&part))
 }
 
 impl Renewal<'_> {
@@ -79,35 +70,29 @@ impl Renewal<'_> {
         deployment: &Deployment,
         console: &mut Console<'_>,
     ) -> Result<BTreeSet<String>> {
-        let declared = deployment.services.values().flat_map(|service| &service.template.volumes);
-        let declared: BTreeMap<_, _> = declared.filter(|(_, volume)| !volume.is_external).collect();
-        let (invocation, mut agreed) = (self.steps.invocation, BTreeSet::new());
-        let standby = self.snapshot.hosts.standbys.get(self.steps.project);
-        for (name, wanted) in declared {
-            // The host gives a volume of the standby its own options, which are no reason to delete it.
-            if standby.is_some_and(|record| is_in_standby(record, name)) {
-                continue;
-            }
-            let Some(volume) = self.find_differing(name, wanted).await else { continue };
-            let fact = format!(
-                "the volume {name} exists with another driver or other options than the files give it"
-            );
-            // As in Docker Compose, `--yes` spares a volume of which nobody knows what its definition was.
-            let obeys_flag =
-                [COMPOSE_HASH, DECLARED].iter().any(|key| volume.labels.contains_key(*key));
-            let can_recreate = deployment.take_over.is_none();
-            let asks = !self.is_agreed && !invocation.dry_run && std::io::stdin().is_terminal();
+        let Steps { invocation, project, .. } = self.steps;
+        let asks = !self.is_agreed && !invocation.dry_run && std::io::stdin().is_terminal();
+        let differences = Box::pin(differing_volumes(self.snapshot, project, deployment)).await;
+
+        let mut agreed = BTreeSet::new();
+        for (name, Difference { what, consent }) in differences {
+            let fact = format!("the volume {name} exists with {what} than the files give it");
+            let can_recreate = deployment.take_over.is_none() && consent != Consent::Never;
+            let obeys_flag = can_recreate && consent == Consent::Flag;
             let question = format!("Warning: {fact}. Create it anew? Its data will be lost.");
-            if can_recreate && (self.is_agreed && obeys_flag || asks && is_yes(&question, console)?)
-            {
-                agreed.insert(name.clone());
+            if self.is_agreed && obeys_flag || can_recreate && asks && is_yes(&question, console)? {
+                agreed.insert(name);
                 continue;
             }
-            let cure = match (can_recreate, obeys_flag) {
-                (true, true) => "\"up --yes\" deletes its data and creates it anew".to_owned(),
-                _ => format!(
+
+            let cure = if consent == Consent::Never {
+                "Docker can't change a volume".to_owned()
+            } else if obeys_flag {
+                "\"up --yes\" deletes its data and creates it anew".to_owned()
+            } else {
+                format!(
                     "To create it anew without its data, run \"down\" and \"portolan volume rm {name}\""
-                ),
+                )
             };
             invocation.warn(format_args!("{fact}, and stays as it is. {cure}"), console)?;
         }
@@ -152,24 +137,5 @@ impl Renewal<'_> {
             }
         }
         Ok(users)
-    }
-
-    /// `None` also if the volume's host doesn't answer, which the deployment itself reports.
-    async fn find_differing(
-        &self,
-        name: &str,
-        wanted: &NamedVolume,
-    ) -> Option<bollard::models::Volume> {
-        let hosts = &self.snapshot.hosts;
-        let is_up = |host: &&str| hosts.hosts.get(*host).is_some_and(|view| view.is_up);
-        let host = hosts_of_volume(hosts, self.steps.project, name).into_iter().find(is_up)?;
-        let inspected = async { self.steps.fleet.connect(host).await?.inspect_volume(name).await };
-        let driver = if wanted.driver.is_empty() { "local" } else { &wanted.driver };
-        // The Engine adds the tag to the name of a plugin.
-        let plugin = |name: &str| name.trim_end_matches(":latest").to_owned();
-        Box::pin(inspected).await.ok().filter(|volume| {
-            plugin(&volume.driver) != plugin(driver)
-                || BTreeMap::from_iter(volume.options.clone()) != wanted.options
-        })
     }
 }

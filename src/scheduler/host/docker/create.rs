@@ -252,11 +252,12 @@ async fn create_volume(
 
     let version = (labels::COMPOSE_VERSION.to_owned(), labels::REFERENCE_VERSION.to_owned());
     let declared = (labels::DECLARED.to_owned(), "true".to_owned());
+    let labels_declared = (labels::LABELS_DECLARED.to_owned(), "true".to_owned());
     let request = VolumeCreateRequest {
         name: Some(name.to_owned()),
         driver: Some(driver),
         driver_opts: Some(options.into_iter().collect()),
-        labels: Some(own.into_iter().chain([version, declared]).collect()),
+        labels: Some(own.into_iter().chain([version, declared, labels_declared]).collect()),
         cluster_volume_spec: None,
     };
     engine.client.create_volume(request).await.map(drop).map_err(failure)

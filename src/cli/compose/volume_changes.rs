@@ -1,0 +1,229 @@
+//! Finds the named volumes that differ from their definitions. Docker can't change a volume, so `renewal` creates them anew
+//! or warns.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bollard::models::Volume;
+use deploy::FleetSnapshot;
+use engines::Engines as _;
+use fleet_types::Placeholders;
+use fleet_types::api::Deployment;
+use fleet_types::labels::{COMPOSE_HASH, COMPOSE_PROJECT, DECLARED, LABELS_DECLARED};
+use fleet_types::limits::COPIES_WITH_VOLUMES_MAX;
+use fleet_types::standby::{Part, Standby};
+use fleet_types::template::NamedVolume;
+use futures::StreamExt as _;
+
+/// On how many hosts one volume is inspected. That of a global service is on all of them.
+const HOSTS_MAX: usize = 8;
+/// How many volumes are inspected at the same time.
+const CALLS_MAX: usize = 8;
+/// Labels with these prefixes differ between the programs and the releases that create volumes.
+const INTERNAL_PREFIXES: [&str; 2] = ["com.docker.compose.", "portolan."];
+
+/// How a volume differs from its definition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Difference {
+    /// What the volume has, in words.
+    pub(super) what: &'static str,
+    pub(super) consent: Consent,
+}
+
+/// What lets `up` delete a volume that differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Consent {
+    /// Nothing does.
+    Never,
+    /// The answer to a question at a terminal.
+    Answer,
+    /// That, or `--yes`.
+    Flag,
+}
+
+/// The kinds of named volumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Plain,
+    /// It belongs to one replica, and may have the only recent data of a database.
+    OfReplica,
+    /// It has a standby, and its host gives it options of its own.
+    InStandby,
+}
+
+/// Returns the differences by the names of the volumes. A host that doesn't answer is left to the deployment to report.
+pub(super) async fn differing_volumes(
+    snapshot: &FleetSnapshot,
+    project: &str,
+    deployment: &Deployment,
+) -> BTreeMap<String, Difference> {
+    let fleet = &snapshot.hosts;
+    let mut places = Vec::new();
+    for (name, (wanted, kind)) in definitions(deployment, fleet.standbys.get(project)) {
+        let hosts = fleet.hosts.iter().filter(|(host, view)| {
+            view.is_up
+                && view.host.volumes.contains_key(&name)
+                && fleet.volumes.get(&name).is_none_or(|recorded| recorded == *host)
+        });
+        places.extend(hosts.take(HOSTS_MAX).map(|(host, _)| (host, name.clone(), wanted, kind)));
+    }
+
+    let calls = futures::stream::iter(places).map(|(host, name, wanted, kind)| async move {
+        let engine = snapshot.fleet.connect(host).await.ok()?;
+        let found = engine.inspect_volume(&name).await.ok()?;
+        Some((name, compare(&found, wanted, kind)?))
+    });
+    let found = Box::pin(calls.buffered(CALLS_MAX).collect::<Vec<_>>()).await;
+
+    let mut differences = BTreeMap::new();
+    for (name, difference) in found.into_iter().flatten() {
+        let known: &mut Difference = differences.entry(name).or_insert(difference);
+        known.consent = known.consent.min(difference.consent);
+    }
+    differences
+}
+
+/// The volumes that a deployment defines, by their full names.
+fn definitions<'a>(
+    deployment: &'a Deployment,
+    standby: Option<&Standby>,
+) -> BTreeMap<String, (&'a NamedVolume, Kind)> {
+    let mut all = BTreeMap::new();
+    for own in deployment.services.values() {
+        for (name, volume) in own.template.volumes.iter().filter(|(_, volume)| !volume.is_external)
+        {
+            let mut patterns = own.service.placement.copy_volumes.keys();
+            if let Some(pattern) = patterns.find(|pattern| pattern.0 == *name) {
+                let count = own.service.replicas.min(COPIES_WITH_VOLUMES_MAX);
+                all.extend(
+                    (1..=count).map(|number| (pattern.name(number), (volume, Kind::OfReplica))),
+                );
+            } else if standby.is_some_and(|record| is_in_standby(record, name)) {
+                all.insert(name.clone(), (volume, Kind::InStandby));
+            } else {
+                all.insert(name.clone(), (volume, Kind::Plain));
+            }
+        }
+    }
+    all
+}
+
+/// Whether a volume has a standby, or is moving in or out.
+fn is_in_standby(record: &Standby, volume: &str) -> bool {
+    let part = Part::Volume(volume.to_owned());
+    record.has_volume(volume)
+        || record.conversion.as_ref().is_some_and(|conversion| conversion.parts.contains(&part))
+}
+
+fn compare(found: &Volume, wanted: &NamedVolume, kind: Kind) -> Option<Difference> {
+    let is_own = found.labels.get(COMPOSE_PROJECT) == wanted.labels.get(COMPOSE_PROJECT);
+    // As in Docker Compose, `--yes` spares a volume of which nobody knows what its definition was.
+    let is_declared =
+        is_own && [COMPOSE_HASH, DECLARED].iter().any(|key| found.labels.contains_key(*key));
+
+    // A volume that was created by hand may have more than the file asks for.
+    let driver = if wanted.driver.is_empty() { "local" } else { &wanted.driver };
+    let has_driver = plugin(&found.driver) == plugin(driver) || !is_own && wanted.driver.is_empty();
+    let has_options = has_entries(&found.options, &wanted.options, is_own);
+    let (what, consent) = if kind != Kind::InStandby && !(has_driver && has_options) {
+        (
+            "another driver or other options",
+            if is_declared { Consent::Flag } else { Consent::Answer },
+        )
+    } else if has_entries(&found.labels, &wanted.labels, is_declared) {
+        return None;
+    } else if found.labels.contains_key(LABELS_DECLARED) {
+        ("other labels", Consent::Flag)
+    } else {
+        // Earlier releases ignored such a change, so the `--yes` of an old script must not delete data for it.
+        ("other labels", Consent::Answer)
+    };
+
+    let may_delete = is_own && kind == Kind::Plain;
+    Some(Difference { what, consent: if may_delete { consent } else { Consent::Never } })
+}
+
+/// The Engine adds the tag to the name of a plugin.
+fn plugin(name: &str) -> &str {
+    name.trim_end_matches(":latest")
+}
+
+/// Whether `found` has the user's entries of `wanted`, and with `is_exact` no others.
+fn has_entries(
+    found: &HashMap<String, String>,
+    wanted: &BTreeMap<String, String>,
+    is_exact: bool,
+) -> bool {
+    let mut own = wanted.iter().filter(|(key, _)| !is_internal(key));
+    let has_all = own.all(|(key, value)| {
+        found.get(key).is_some_and(|other| other == value || Placeholders::are_in(value))
+    });
+    has_all && (!is_exact || found.keys().all(|key| is_internal(key) || wanted.contains_key(key)))
+}
+
+fn is_internal(key: &str) -> bool {
+    INTERNAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BY_HAND: &[&str] = &[];
+    const BY_COMPOSE: &[&str] = &[COMPOSE_PROJECT, COMPOSE_HASH, "com.docker.compose.version"];
+    const BY_EARLIER: &[&str] = &[COMPOSE_PROJECT, DECLARED];
+    const BY_THIS: &[&str] = &[COMPOSE_PROJECT, DECLARED, LABELS_DECLARED];
+
+    /// Reads `a=1 b=2`. A key alone has an empty value.
+    fn entries<T: FromIterator<(String, String)>>(text: &str) -> T {
+        let pairs = text.split_whitespace().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn volumes(marks: &[&str], found: &str, wanted: &str) -> (Volume, NamedVolume) {
+        let labels = entries(&format!("{} {found}", marks.join(" ")));
+        let found = Volume { driver: "local".to_owned(), labels, ..Volume::default() };
+        let labels = entries(&format!("{COMPOSE_PROJECT} {wanted}"));
+        (found, NamedVolume { labels, ..NamedVolume::default() })
+    }
+
+    #[test]
+    fn the_flag_deletes_for_a_label_only_what_this_release_has_created() {
+        for (marks, found, wanted, kind, expected) in [
+            (BY_THIS, "a=1", "a=1", Kind::Plain, None),
+            (BY_EARLIER, "a=1", "a=1", Kind::Plain, None),
+            (BY_COMPOSE, "a=1", "a=1", Kind::Plain, None),
+            (BY_HAND, "a=1 b=1", "a=1", Kind::Plain, None),
+            (BY_THIS, "a=1", "a={{.Task.Slot}}", Kind::OfReplica, None),
+            (BY_THIS, "a=1", "a=2", Kind::Plain, Some(Consent::Flag)),
+            (BY_THIS, "a=1", "", Kind::Plain, Some(Consent::Flag)),
+            (BY_THIS, "", "a=1", Kind::Plain, Some(Consent::Flag)),
+            (BY_EARLIER, "a=1", "a=2", Kind::Plain, Some(Consent::Answer)),
+            (BY_COMPOSE, "a=1", "a=2", Kind::Plain, Some(Consent::Answer)),
+            (BY_HAND, "", "a=1", Kind::Plain, Some(Consent::Never)),
+            (BY_THIS, "a=1", "a=2", Kind::OfReplica, Some(Consent::Never)),
+            (BY_THIS, "a=1", "a=2", Kind::InStandby, Some(Consent::Never)),
+        ] {
+            let (found, wanted) = volumes(marks, found, wanted);
+            let consent = compare(&found, &wanted, kind).map(|difference| difference.consent);
+            assert_eq!(consent, expected, "{:?} {:?} {kind:?}", found.labels, wanted.labels);
+        }
+    }
+
+    #[test]
+    fn options_count_unless_the_host_or_the_user_has_added_them() {
+        for (marks, found_options, wanted_options, kind, expected) in [
+            (BY_EARLIER, "o=1", "", Kind::Plain, Some(Consent::Flag)),
+            (&[COMPOSE_PROJECT][..], "o=1", "", Kind::Plain, Some(Consent::Answer)),
+            (BY_THIS, "o=1", "", Kind::InStandby, None),
+            (BY_THIS, "o=1", "o=2", Kind::OfReplica, Some(Consent::Never)),
+            (BY_HAND, "o=1", "", Kind::Plain, None),
+            (BY_HAND, "", "o=1", Kind::Plain, Some(Consent::Never)),
+        ] {
+            let (mut found, mut wanted) = volumes(marks, "", "");
+            found.options = entries(found_options);
+            wanted.options = entries(wanted_options);
+            let consent = compare(&found, &wanted, kind).map(|difference| difference.consent);
+            assert_eq!(consent, expected, "{marks:?} {found_options} {wanted_options} {kind:?}");
+        }
+    }
+}
