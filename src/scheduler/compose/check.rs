@@ -15,6 +15,7 @@ pub(crate) fn check(project: &Project) -> Result<(), Error> {
         check_numbers(service)?;
         check_targets(service)?;
         check_parts(service)?;
+        check_health_test(service)?;
         let name = &service.container_name;
         if let Some(other) =
             container_names.insert(name, &service.name).filter(|_| !name.is_empty())
@@ -226,6 +227,16 @@ fn check_parts(service: &Service) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+fn check_health_test(service: &Service) -> Result<(), Error> {
+    let kind = service.healthcheck.as_ref().and_then(|check| check.test.first());
+    if kind.is_none_or(|kind| matches!(kind.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
+        return Ok(());
+    }
+
+    let message = "has a healthcheck.test that doesn't begin with CMD, CMD-SHELL or NONE; put \"CMD\" before the program";
+    Err(fault(service, "healthcheck.test", message))
 }
 
 /// Searches depth first, with a stack of its own, because a chain may be long.

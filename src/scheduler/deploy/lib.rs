@@ -30,12 +30,14 @@
 //! Start reading at `up`, then `pending` and `translate`.
 
 mod author;
+mod client_config;
 mod error;
 #[cfg(test)]
 mod fake_engine;
 mod files;
 mod fleet;
 mod former_containers;
+mod health;
 pub mod images;
 mod logs;
 mod pending;
@@ -50,6 +52,7 @@ mod up;
 mod waiter;
 
 pub use author::commit;
+pub use client_config::client_setting;
 pub use error::DeployError;
 pub use fleet::Fleet;
 pub use logs::FailureLogs;

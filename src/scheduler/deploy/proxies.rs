@@ -1,9 +1,10 @@
-//! The variables that `proxies` in the Docker client's `config.json` gives to all containers.
+//! The variables that `proxies` in the Docker client's `config.json` gives to all containers and builds.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::client_config::field;
 use crate::images::Keychain;
 
 /// The keys of an entry, each with its variable. A container gets that in upper and in lower case.
@@ -26,6 +27,17 @@ pub(crate) async fn proxy_variables(keychain: &Keychain) -> BTreeMap<String, Str
     configs.iter().find_map(|config| variables(config, engine)).unwrap_or_default()
 }
 
+/// Returns the variables that a build needs as arguments. The client that builds adds the entry `default` of its own file.
+/// It misses that of the Engine, because it uses another socket, and that of the caller of `sudo`.
+pub(crate) async fn proxy_arguments(keychain: &Keychain) -> BTreeMap<String, String> {
+    let own = keychain.read_own_file().await;
+    let added = own.and_then(|config| variables(&config, "default")).unwrap_or_default();
+
+    let mut wanted = proxy_variables(keychain).await;
+    wanted.retain(|name, value| added.get(name) != Some(value));
+    wanted
+}
+
 fn variables(config: &[u8], engine: &str) -> Option<BTreeMap<String, String>> {
     let config: Value = serde_json::from_slice(config).ok()?;
     let proxies = field(&config, "proxies")?;
@@ -41,12 +53,6 @@ fn variables(config: &[u8], engine: &str) -> Option<BTreeMap<String, String>> {
     Some(all)
 }
 
-/// The Docker client ignores the case of a field's name, as Go's JSON decoder does.
-fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
-    let mut fields = object.as_object()?.iter();
-    fields.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,5 +64,21 @@ mod tests {
         assert_eq!(of(DEFAULT_ENGINE), r#"{"HTTP_PROXY": "a", "http_proxy": "a"}"#);
         assert_eq!(of("ssh://b"), r#"{"NO_PROXY": "b", "no_proxy": "b"}"#);
         assert_eq!(variables(b"{}", DEFAULT_ENGINE), None);
+    }
+
+    #[tokio::test]
+    async fn a_build_gets_the_proxies_that_its_client_misses() {
+        let folder = tempfile::tempdir().unwrap();
+        let config =
+            r#"{"proxies": {"default": {"httpProxy": "a"}, "ssh://b": {"httpProxy": "b"}}}"#;
+        std::fs::write(folder.path().join("config.json"), config).unwrap();
+
+        for (engine, expected) in [("", None), ("ssh://b", Some("b"))] {
+            let shell =
+                [("DOCKER_CONFIG", folder.path().to_str().unwrap()), ("DOCKER_HOST", engine)];
+            let shell = shell.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            let arguments = proxy_arguments(&Keychain::new(shell.into())).await;
+            assert_eq!(arguments.get("http_proxy").map(String::as_str), expected);
+        }
     }
 }

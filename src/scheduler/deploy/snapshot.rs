@@ -15,6 +15,7 @@ use crate::error::DeployError;
 use crate::files::Files;
 use crate::fleet::Fleet;
 use crate::former_containers::wait_for_reports;
+use crate::health::check_health_checks;
 use crate::images::{self, Keychain, Notice, local_engine};
 use crate::proxies::proxy_variables;
 use crate::translate::{Context, add_side_images, translate};
@@ -164,6 +165,7 @@ impl FleetSnapshot {
     ) -> Result<Deployment> {
         self.home().clone_into(&mut context.home);
         self.check_home(project, &context)?;
+        check_health_checks(self, project, notify).await?;
         context.is_fleet_old = !self.hosts.knows_replication;
         context.lacks_pre_start = !self.hosts.knows_compose_steps
             || self.hosts.hosts.values().any(|view| !view.host.knows_pre_start);

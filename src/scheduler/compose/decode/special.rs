@@ -84,16 +84,6 @@ pub(crate) fn oom_score(field: &Field<'_>) -> Result<i64, Error> {
     score.ok_or_else(|| field.invalid("a whole number from -1000 to 1000"))
 }
 
-pub(crate) fn health_test(field: &Field<'_>) -> Result<Vec<String>, Error> {
-    let test: Vec<String> = Vec::decode(field)?;
-    match test.first().map(String::as_str) {
-        None | Some("CMD" | "CMD-SHELL" | "NONE") => Ok(test),
-        Some(_) => Err(field.node.error(format!(
-            "{field} must begin with CMD, CMD-SHELL or NONE; put \"CMD\" before the program"
-        ))),
-    }
-}
-
 pub(crate) fn pull_policy(field: &Field<'_>) -> Result<String, Error> {
     let policy = String::decode(field)?;
     match policy.as_str() {

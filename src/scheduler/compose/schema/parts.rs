@@ -80,7 +80,7 @@ record! {
     /// The key `healthcheck` of a service.
     pub struct Healthcheck {
         /// The check. Its first word is `CMD`, `CMD-SHELL` or `NONE`.
-        pub test: Vec<String> = health_test,
+        pub test: Vec<String>,
         /// How long one check may take.
         pub timeout: Option<Duration>,
         /// The pause between two checks.

@@ -53,6 +53,11 @@ fn errors_in_a_service_name_line_and_cure() {
 }
 
 #[test]
+fn the_health_check_of_an_inactive_service_is_not_checked() {
+    load(&web("profiles: [other]\nhealthcheck: {test: [curl]}")).unwrap();
+}
+
+#[test]
 fn errors_in_a_project_name_line_and_cure() {
     for (text, expected) in [
         ("# nothing", "compose.yaml: the file is empty"),

@@ -23,6 +23,7 @@ use super::holds::keep_holding;
 use super::job::Job;
 use super::notice::Notice;
 use super::options::BuildOptions;
+use crate::proxies::proxy_arguments;
 
 /// With an architecture after it, the label that has the id of the build for that one.
 const BUILD_LABEL: &str = "build.portolan.";
@@ -70,6 +71,12 @@ pub(super) async fn build(
             context.warn(&format!("{} is not built for {platform}: no such host is up", job.name));
         }
     }
+
+    let mut build = build.clone();
+    for (name, value) in proxy_arguments(context.keychain).await {
+        build.args.entry(name).or_default().get_or_insert(value);
+    }
+    let build = &build;
     if options.only_checks {
         return Box::pin(build_on(job, context, worker, options, build)).await.map(drop);
     }

@@ -106,6 +106,12 @@ impl Keychain {
         all
     }
 
+    /// The bytes of the one that a Docker client in this shell reads.
+    pub(crate) async fn read_own_file(&self) -> Option<Vec<u8>> {
+        let folder = self.folders.first().filter(|folder| folder.owner.is_none())?;
+        read(&folder.path.join("config.json")).await.ok()
+    }
+
     /// Returns the credentials for the registry of an image.
     ///
     /// A file or a helper that fails is passed to `warn` and skipped, because most images are public.
