@@ -17,7 +17,7 @@ use super::terminal::Streams;
 /// The exit code is that of the container's main process.
 #[derive(Debug, clap::Args)]
 pub(super) struct Attach {
-    /// The keys that leave the container running, in place of ctrl-p,ctrl-q.
+    /// The keys that leave the container running, in place of `detachKeys` from Docker's config.json, or of ctrl-p,ctrl-q.
     #[arg(long, value_name = "keys")]
     detach_keys: Option<String>,
     /// Number of the replica; by default the lowest one that runs.

@@ -67,10 +67,9 @@ impl Exec {
                 .warn(format_args!("the container may have older files: {error:#}"), console)?;
         }
         let engine = fleet.connect(host).await.map_err(engine_error)?;
-        let exec = engine
-            .create_exec(&report.id, self.config(invocation, streams)?)
-            .await
-            .map_err(engine_error)?;
+        let detach_keys = deploy::client_setting("detachKeys").await;
+        let config = ExecConfig { detach_keys, ..self.config(invocation, streams)? };
+        let exec = engine.create_exec(&report.id, config).await.map_err(engine_error)?;
         if self.detach {
             let tty = streams.has_terminal;
             let options = StartExecOptions { detach: true, tty, output_capacity: None };

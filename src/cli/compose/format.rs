@@ -57,6 +57,19 @@ pub(super) enum Format {
 }
 
 impl Format {
+    /// The format of a command without `--format`. `setting` names it in the Docker client's `config.json`.
+    pub(super) async fn configured(
+        setting: &str,
+        parse: fn(&str) -> Result<Self, String>,
+    ) -> Result<Self> {
+        let text = deploy::client_setting(setting).await;
+        parse(text.as_deref().unwrap_or("table")).map_err(|why| {
+            anyhow!(
+                "{setting} in Docker's config.json is invalid: {why}. Correct it, or pass --format"
+            )
+        })
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         match text.to_lowercase().as_str() {
             "table" | "pretty" => return Ok(Self::Table),

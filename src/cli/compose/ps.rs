@@ -27,9 +27,10 @@ pub(super) struct Ps {
     /// Also list the containers that have ended or were stopped, and those of "run".
     #[arg(short, long)]
     all: bool,
-    /// table, json for an object on each line, or a template such as {{.Name}}, which may begin with "table".
-    #[arg(long, value_name = "format", default_value = "table", value_parser = parse_format)]
-    format: Format,
+    /// table, json for an object on each line, or a template such as {{.Name}}, which may begin with "table". By default
+    /// `psFormat` from Docker's config.json, or else table.
+    #[arg(long, value_name = "format", value_parser = parse_format)]
+    format: Option<Format>,
     /// Print only the ids of the containers.
     #[arg(short, long)]
     quiet: bool,
@@ -60,14 +61,20 @@ impl Ps {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         self.status.append(&mut self.filter);
+        let format = match self.format.take() {
+            Some(format) => format,
+            None if self.quiet || self.only_services => Format::Table,
+            None => Format::configured("psFormat", parse_format).await?,
+        };
+
         let view = view_or_empty(invocation, &self.services).await?;
         let selection = self.selection(invocation)?;
         let mut containers = selection.of(&view);
-        containers.retain(|container| !is_removed(container) && self.lists(container));
+        containers.retain(|container| !is_removed(container) && self.lists(container, &format));
         let is_listed = self.status.is_empty()
             && view.progress.unplaced_services.iter().any(|service| selection.has_service(service));
         let unplaced = view.progress.unplaced.iter().filter(|_| is_listed);
-        if self.quiet || self.format != Format::Table {
+        if self.quiet || format != Format::Table {
             containers.sort_by_key(|container| &container.name);
         }
 
@@ -78,7 +85,7 @@ impl Ps {
             let services =
                 containers.iter().map(|container| service_of(&view, container).to_owned());
             services.collect::<BTreeSet<_>>().into_iter().collect()
-        } else if self.format == Format::Table {
+        } else if format == Format::Table {
             let mut rows =
                 vec![row(["NAME", "IMAGE", "SERVICE", "HOST", "STATUS", "PORTS", "WHY"])];
             rows.extend(containers.iter().map(|container| as_row(&view, container)));
@@ -92,24 +99,24 @@ impl Ps {
             let more = (is_listed && more > 0).then(|| format!("{more} more have no place."));
             [table(&rows)].into_iter().chain(more).collect()
         } else {
-            let asked = if needs_engines(&self.format) { containers.as_slice() } else { &[] };
+            let asked = if needs_engines(&format) { containers.as_slice() } else { &[] };
             let summaries = Box::pin(summaries(invocation, &view.name, asked, console)).await?;
             let fields = Fields { view: &view, summaries, cuts: !self.no_trunc };
             let mut rows: Vec<_> =
                 containers.iter().map(|container| fields.of(container)).collect();
-            let unplaced = unplaced.filter(|_| self.all || self.format == Format::Json);
+            let unplaced = unplaced.filter(|_| self.all || format == Format::Json);
             rows.extend(unplaced.map(|(name, why)| fields.of_unplaced(name, why)));
-            self.format.lines(&rows, &fields.of_unplaced("", ""))?
+            format.lines(&rows, &fields.of_unplaced("", ""))?
         };
         lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
     }
 
-    fn lists(&self, container: &ContainerView) -> bool {
+    fn lists(&self, container: &ContainerView, format: &Format) -> bool {
         if self.status.is_empty() {
             // Where no state is shown, scripts take a line for a sign that the container runs.
             let shows_state = !self.quiet
                 && !self.only_services
-                && matches!(self.format, Format::Table | Format::Json);
+                && matches!(format, Format::Table | Format::Json);
             return self.all
                 || if shows_state {
                     is_wanted(container)

@@ -53,9 +53,9 @@ pub(super) struct Stats {
     #[arg(short, long)]
     all: bool,
     /// table, json, or a template such as {{.CPUPerc}}, which may begin with "table". A template has Docker's fields, plus
-    /// {{.Host}} and {{.Service}}.
-    #[arg(long, value_name = "format", default_value = "table", value_parser = parse_format)]
-    format: Format,
+    /// {{.Host}} and {{.Service}}. By default `statsFormat` from Docker's config.json, or else table.
+    #[arg(long, value_name = "format", value_parser = parse_format)]
+    format: Option<Format>,
     /// Print the figures once, and end.
     #[arg(long)]
     no_stream: bool,
@@ -73,11 +73,16 @@ impl Stats {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
+        let format = match self.format.clone() {
+            Some(format) => format,
+            None => Format::configured("statsFormat", parse_format).await?,
+        };
+
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);
         let mut view = view_or_empty(invocation, &self.services).await?;
         let selection =
             Selection { services: self.services.clone(), index: None, has_one_offs: true };
-        let is_table = matches!(self.format, Format::Template { is_table: true, .. });
+        let is_table = matches!(format, Format::Template { is_table: true, .. });
         let sample = FIELDS.into_iter().map(|name| (name, "")).collect();
         let clears = !self.no_stream && is_table && invocation.has_colours();
         let (until, mut said) = (time::now() + FIRST_SAMPLE_MAX, BTreeSet::new());
@@ -101,10 +106,7 @@ impl Stats {
                 sleep(PAUSE).await;
             } else {
                 write!(console.out, "{}", if clears { CLEAR_SCREEN } else { "" })?;
-                self.format
-                    .lines(&rows, &sample)?
-                    .iter()
-                    .try_for_each(|line| console.print(line))?;
+                format.lines(&rows, &sample)?.iter().try_for_each(|line| console.print(line))?;
                 for note in notes.iter().filter(|note| clears || !said.contains(*note)) {
                     console.print_error(shown(note))?;
                 }
