@@ -22,12 +22,14 @@ use super::subnets;
 
 /// Deploys or updates the project.
 ///
-/// Without --detach, it then shows the logs.
+/// Without --detach, it then attaches to the containers, and prints their output and their exits. If its reader is slow,
+/// up to 256 MiB wait in a temporary file in TMPDIR or /var/tmp. The containers block beyond that, and while this command is
+/// suspended or cut off.
 ///
-/// Ctrl-C ends this command, and leaves the deployment running.
+/// Ctrl-C ends this command when the waiting output is printed, and a second one at once. The deployment keeps running.
 ///
-/// With the log driver "none", the output is read from the containers once all services have started, so earlier lines are
-/// missing.
+/// After a restart by Docker, the output comes from the container's log. With the log driver "none", its first lines are
+/// missing then.
 #[derive(Debug, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Up {
