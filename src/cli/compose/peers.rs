@@ -1,16 +1,16 @@
-//! Says after `up` why the members of a cluster have different hosts, or that they share one.
+//! Says why the members of a cluster have different hosts, or that they share one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use cli_base::columns::shown;
 use cli_base::console::Console;
-use fleet_types::api::ProjectView;
+use fleet_types::api::{ContainerView, ProjectView};
 use fleet_types::peers;
 
 use super::invocation::Invocation;
 
-/// Maximum number of sets of peers that are explained.
+/// Maximum number of lines of one kind.
 const LINES_MAX: usize = 10;
 
 /// Warns of peers that share a host, for as long as `status` does.
@@ -45,6 +45,28 @@ pub(super) fn print_spread(
                 peers::listed(&hosts)
             )))?;
         }
+    }
+    Ok(())
+}
+
+/// Names the peers whose ids the Engine of the home host doesn't know. Scripts pass the output of `ps -q` to `docker exec`
+/// there, which works for other services with data.
+pub(super) fn warn_of_distant_ids(
+    invocation: &Invocation,
+    view: &ProjectView,
+    listed: &[&ContainerView],
+    console: &mut Console<'_>,
+) -> Result<()> {
+    let home = &view.project.home;
+    let members: BTreeSet<_> = peers::of(&view.project).into_iter().flatten().collect();
+    let distant = listed.iter().filter(|container| {
+        container.host != *home && members.contains(container.instance.service.as_str())
+    });
+    for ContainerView { name, host, .. } in distant.take(LINES_MAX) {
+        let text = format!(
+            "{name} is on {host}, so \"docker\" on {home} doesn't know its id; \"portolan compose exec\" reaches it"
+        );
+        invocation.warn(text, console)?;
     }
     Ok(())
 }

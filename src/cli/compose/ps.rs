@@ -12,6 +12,7 @@ use super::container_fields::{Fields, needs_engines, summaries};
 use super::containers::{Selection, service_of, view_or_empty};
 use super::format::Format;
 use super::invocation::Invocation;
+use super::peers;
 
 /// What `--format raw` stands for.
 const RAW: &str = "container_id: {{.ID}}\nimage: {{.Image}}\ncommand: {{.Command}}\ncreated_at: {{.CreatedAt}}\n\
@@ -79,6 +80,7 @@ impl Ps {
         }
 
         let lines: Vec<String> = if self.quiet {
+            peers::warn_of_distant_ids(invocation, &view, &containers, console)?;
             let ids = containers.iter().map(|container| shown(&container.report.id));
             ids.filter(|id| !id.is_empty()).collect()
         } else if self.only_services {
