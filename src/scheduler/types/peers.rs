@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::records::{OwnData, Project, Service};
+use crate::records::{Project, Service};
 
 /// Maximum number of names in a sentence.
 const LISTED_MAX: usize = 9;
@@ -146,7 +146,7 @@ fn likenesses<'a>(name: &str, service: &'a Service, writers: &Writers<'a>) -> Ve
     let traits = service.peer_traits.as_ref();
 
     if own.is_empty() {
-        let is_anonymous = service.placement.stays_for == Some(OwnData::Anonymous)
+        let is_anonymous = service.placement.stays_only_for_anonymous()
             && service.placement.volumes.is_empty()
             && service.replicas == 1;
         if !is_anonymous {
@@ -181,6 +181,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::records::OwnData;
 
     /// Each service is a name with words: `SOURCE:PATH` for data, `KEY=VALUE`, or a flag.
     fn project(services: &str) -> Project {

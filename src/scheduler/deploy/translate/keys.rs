@@ -141,6 +141,7 @@ pub const KEYS: &[(&str, &str)] = &[
         "x-ingress",
         "[routes HTTPS requests by host name](https.md); changing it doesn't recreate containers",
     ),
+    ("x-peers", "`false` declares that it has no [peers](placement.md#members-of-a-cluster)"),
     (
         "x-placement",
         "`spread` prefers the emptiest host to the home host; `pack` fills one host after another",

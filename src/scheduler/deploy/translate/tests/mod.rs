@@ -4,6 +4,7 @@ mod confinement;
 mod copies;
 mod folder;
 mod ingress;
+mod peers;
 mod placement;
 mod primary;
 mod reach;

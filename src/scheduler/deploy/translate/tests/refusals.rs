@@ -152,6 +152,7 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
             "x-cron",
             "x-heal",
             "x-ingress",
+            "x-peers",
             "x-placement",
             "x-primary",
             "x-publish",
