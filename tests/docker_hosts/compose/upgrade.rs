@@ -2,6 +2,9 @@
 //!
 //! No container is replaced, neither by the upgrade nor by the next `up`. All that the release has stored keeps working: tokens,
 //! secrets, webhooks, the history, archives and backups, and the volumes of copies with their primary and their store.
+//!
+//! The project has what later releases place or route differently: peers on one host, an empty anonymous volume, and several
+//! replicas behind a published port.
 
 use serde_json::Value;
 
@@ -30,10 +33,21 @@ services:
 #copies  ring:
 #copies    {image: "box:1", command: httpd -f -h /own, stop_signal: SIGKILL, restart: always, deploy: {replicas: 2},
 #copies     volumes: ["own:/own"], x-store: true, x-primary: {test: test $$PORTOLAN_COPY_NAME = ring-2}}
+#spread  node1: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: ["node1:/node"]}
+#spread  node2: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: ["node2:/node"]}
+#spread  idle: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: [/unused]}
 secrets: {password: {file: ./password}}
 volumes:
   data: {}
 #copies  own: {x-per-copy: true}
+#spread  node1: {}
+#spread  node2: {}
+"#;
+const PAIR: &str = r#"
+services:
+  left: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, volumes: ["left:/data"]}
+  right: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, volumes: ["right:/data"]}
+volumes: {left: {}, right: {}}
 "#;
 const FILL_RING: &str = r#"compose exec -T --index 2 ring sh -c 'echo second >/own/index.html
     { printf "PUT /v1/kv/a HTTP/1.0\r\nX-Consul-Token: $CONSUL_HTTP_TOKEN\r\nContent-Length: 4\r\n\r\nkept"; sleep 2; } | nc 127.0.0.1 8500'"#;
@@ -123,7 +137,7 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
     }
 
     let before = shop.containers();
-    shop.project.shell("compose up -d --wait");
+    let first_up = shop.project.shell("compose up -d --wait");
     shop.assert_kept(&before);
     if has_secrets {
         shop.project.shell("portolan secret ls | grep EARLIER");
@@ -135,6 +149,21 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
         shop.project.shell("portolan ingress set | grep 'entry-hosts.* home'");
     }
     shop.restore();
+
+    if shop.has_peers {
+        let warning = "node1 and node2 look like members of one cluster, but share the host h1";
+        assert!(first_up.contains(warning), "{first_up:?}");
+        shop.separate_peers();
+        assert_new_peers_are_spread(&all[0]);
+    }
+}
+
+fn assert_new_peers_are_spread(host: &Host) {
+    let pair = Project::new(host, "pair", PAIR);
+    let output = pair.shell("compose up -d");
+    assert!(output.contains("left and right have the same image and separate data"), "{output:?}");
+    assert_ne!(pair.field("left", "Host"), pair.field("right", "Host"));
+    assert!(pair.shell("compose ps -q right").contains("doesn't know its id"));
 }
 
 /// Secrets and zones need servers of 0.6.0.
@@ -148,13 +177,14 @@ fn assert_newer_commands_wait(upgraded: &Host) {
     }
 }
 
-/// An earlier server would keep no standby, and would give a shared volume two writers.
+/// An earlier server would keep no standby, would give a shared volume two writers, and would drop `x-peers`.
 fn assert_newer_keys_wait(upgraded: &Host) {
-    let service = "services: {a: {image: box:1, volumes: [data:/data]}}";
-    for (key, rest) in [
-        ("x-standby", "x-standby: true, volumes: {data: {}}"),
-        ("x-shared", "volumes: {data: {driver: nas, x-shared: true}}"),
+    for (key, own, rest) in [
+        ("x-standby", "", "x-standby: true, volumes: {data: {}}"),
+        ("x-shared", "", "volumes: {data: {driver: nas, x-shared: true}}"),
+        ("x-peers", "x-peers: false", "volumes: {data: {}}"),
     ] {
+        let service = format!("services: {{a: {{image: box:1, volumes: [data:/data], {own}}}}}");
         let up = format!("echo '{{{service}, {rest}}}' | portolan compose -p keys -f - up -d");
         let output = upgraded.try_run(&up);
         assert!(
@@ -178,14 +208,19 @@ struct Shop<'a> {
     /// The id of the backup of `db`, if the release has backups.
     backup: Option<String>,
     has_copies: bool,
+    /// Whether it has peers, which the release has put on one host.
+    has_peers: bool,
 }
 
 impl<'a> Shop<'a> {
     fn create(hosts: &'a [Host], commit: &str) -> Self {
         let has_backups = is_since("2b8c2bd", commit);
         let has_copies = is_since("f7467d0", commit);
+        let has_peers = commit == "f8a49e1";
         let mut file = SHOP.replace("COPIES", &hosts.len().to_string());
-        for (mark, is_offered) in [("#backups", has_backups), ("#copies", has_copies)] {
+        for (mark, is_offered) in
+            [("#backups", has_backups), ("#copies", has_copies), ("#spread", has_peers)]
+        {
             if is_offered {
                 file = file.replace(mark, "");
             }
@@ -220,6 +255,7 @@ impl<'a> Shop<'a> {
             token: token["SecretID"].as_str().unwrap().to_owned(),
             backup,
             has_copies,
+            has_peers,
         }
     }
 
@@ -261,6 +297,17 @@ impl<'a> Shop<'a> {
 
         upgraded.run("portolan snapshot restore /srv/mixed.snap && ! portolan kv get later");
         self.prints(&OWN_KEY.replace("kv/a", "kv/later"), "kept");
+    }
+
+    /// Follows the advice of `status`.
+    fn separate_peers(&self) {
+        let status = "{ portolan status || true; }";
+        let advice = format!("{status} | grep -o 'portolan volume move shop_node2 h[23]'");
+        self.project.shell(&self.project.wait_for(&advice, seconds(60)).stdout);
+
+        self.project.wait_for(&format!("! {status} | grep 'members of one cluster'"), seconds(60));
+        self.project.wait_for("compose exec -T node2 true", seconds(60));
+        assert_ne!(self.project.field("node2", "Host"), ["h1"]);
     }
 
     fn restore(&self) {
