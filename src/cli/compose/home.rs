@@ -228,13 +228,15 @@ impl Moving<'_> {
         let moved = async {
             self.copy_paths(plan, console).await?;
             let manner = self.invocation.manner(None);
-            self.fleet.change(name, &Change::Home(to.to_owned()), manner).await?;
+            let answer = self.fleet.change(name, &Change::Home(to.to_owned()), manner).await?;
             console.print(format_args!("{to} is the home host of {name}."))?;
             if let Err(error) = self.confirm_paths(plan).await {
                 console
                     .print_error(shown(&format!("The marks beside the copies stay: {error}")))?;
             }
-            for volumes in &self.relocation.moves {
+            // A service may have written to an empty anonymous volume as it stopped.
+            let latest = answer.and_then(|accepted| accepted.relocation);
+            for volumes in &latest.as_ref().unwrap_or(self.relocation).moves {
                 let volumes = Vec::from_iter(volumes.clone());
                 let target = self.invocation.bound_target()?;
                 let moving = move_volumes(&target, (&volumes, to), false, console);

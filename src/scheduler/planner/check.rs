@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fleet_types::limits::SINGLETON_DELAY;
+use fleet_types::volumes::{Step, Transfer};
 use fleet_types::{
     Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted,
 };
@@ -116,6 +117,9 @@ impl Checker<'_> {
         let report = self.report(host, name);
         let is_removed = matches!(old.wanted, Wanted::Remove | Wanted::Purge);
         let is_gone = is_removed && report.is_some_and(|report| report.order == old.order);
+        if new.is_none() && self.has_followed_its_volumes(host, name, old) {
+            return Ok(());
+        }
         if new.is_none() && !is_gone {
             let is_lost = matches!(standing, Standing::Lost | Standing::Removed);
             require(is_lost, "it would be forgotten while its host is not lost")?;
@@ -131,6 +135,8 @@ impl Checker<'_> {
             && (service.is_global || old.number <= service.replicas);
         let leaves = !old.wanted.is_leaving() && new.is_none_or(|new| new.wanted.is_leaving());
         let has_data = old.history.has_run
+            && !self.is_empty(host, name, old, new)
+            && !self.gives_way(host, name, old)
             && (service.placement.stays.is_some()
                 || report.is_some_and(|report| report.keeps_data.is_some()));
         let is_given_up = match (service.placement.stays_for, standing) {
@@ -144,6 +150,60 @@ impl Checker<'_> {
         require(!(moves && has_data), "it would leave its data behind")
     }
 
+    /// Whether the anonymous volumes of a container that leaves are empty. A host that is up has to look once more.
+    fn is_empty(&self, host: &str, name: &str, old: &Instance, new: Option<&Instance>) -> bool {
+        let service = self.project.services.get(&old.service);
+        let is_anonymous =
+            service.is_some_and(|service| service.placement.stays_only_for_anonymous());
+        if !is_anonymous || old.luggage.as_ref().is_some_and(|luggage| !luggage.volumes.is_empty())
+        {
+            return false;
+        }
+
+        let Some(report) = self.report(host, name).filter(|report| !report.id.is_empty()) else {
+            return old.options.vacates && old.options.spares_content;
+        };
+        let is_certain = if self.state.standing(host) == Standing::Up {
+            new.is_some_and(|new| new.options.spares_content)
+        } else {
+            !report.phase.is_alive()
+                || self.state.hosts.get(host).is_some_and(|record| !record.is_away)
+        };
+        is_certain && report.has_only_empty_volumes()
+    }
+
+    /// Whether a container has never started, and the one whose place it was to take stays after all.
+    fn gives_way(&self, host: &str, name: &str, old: &Instance) -> bool {
+        let has_started = !matches!(old.wanted, Wanted::Pull | Wanted::Prepare)
+            || self.report(host, name).is_some_and(|report| !report.started_at.is_empty());
+        let stays = self.plan.assignments.iter().any(|(other, assignment)| {
+            let stays = assignment.instances.get(name).is_some_and(|new| !new.wanted.is_leaving());
+            stays && self.stored(other, name).is_some_and(|before| before.wanted.is_leaving())
+        });
+        stays && !has_started
+    }
+
+    fn stored(&self, host: &str, name: &str) -> Option<&Instance> {
+        self.state.assignments.get(&self.plan.project)?.get(host)?.instances.get(name)
+    }
+
+    /// The move that has brought the anonymous volumes of a replica to another host, after removing its container.
+    fn completed_move(&self, instance: &Instance) -> Option<&Transfer> {
+        let id = instance.luggage.as_ref()?.transfer;
+        let transfer = self.state.transfers.list.iter().find(|transfer| transfer.id == id)?;
+        (transfer.step == Step::Done && !instance.wanted.is_active()).then_some(transfer)
+    }
+
+    /// Whether the plan gives a replica to the host that has its anonymous volumes now.
+    fn has_followed_its_volumes(&self, host: &str, name: &str, old: &Instance) -> bool {
+        self.completed_move(old).is_some_and(|transfer| {
+            let assignment = self.plan.assignments.get(&transfer.to);
+            let new = assignment.and_then(|assignment| assignment.instances.get(name));
+            transfer.from.as_deref() == Some(host)
+                && new.is_some_and(|new| new.luggage == old.luggage)
+        })
+    }
+
     /// The rules for a container that a host is to create.
     fn of_new(&self, host: &str, old: Option<&Instance>, new: &Instance) -> Rule {
         let may_purge = self.project.deletes_volumes
@@ -154,6 +214,9 @@ impl Checker<'_> {
             !purges(new) || may_purge || old.is_some_and(purges),
             "its volumes would be deleted",
         )?;
+        if self.completed_move(new).is_some_and(|transfer| transfer.to == host) {
+            return Ok(());
+        }
         let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
         let service = self.project.services.get(&new.service).filter(|_| starts);
         let first = service.and_then(|service| service.restored_copy);
@@ -163,7 +226,14 @@ impl Checker<'_> {
         )?;
         let mut volumes = service.into_iter().flat_map(|service| volumes_of(service, new.number));
         let is_held = volumes.any(|name| self.state.transfers.holding(&name).is_some());
-        require(!is_held, "it would start while its volume is transferred")?;
+        let mut open = self.state.transfers.open();
+        let is_moved = starts
+            && open.any(|transfer| {
+                transfer
+                    .replicas_of(&self.plan.project, &new.service)
+                    .any(|moved| moved.number == new.number)
+            });
+        require(!is_held && !is_moved, "it would start while its volume is transferred")?;
         if let Some(standby) = self.standby().filter(|own| starts && own.is_user(&new.service)) {
             let machine = self.state.hosts.get(host).map(|record| &record.id);
             require(machine == Some(&standby.active.id), "its host is not the active host")?;

@@ -284,7 +284,8 @@ fn explain_project(
                 container.name
             ))?;
         }
-        if let Some(why) = container.report.keeps_data.as_ref().filter(|_| !waits) {
+        let loses_data = !waits && !container.report.has_only_empty_volumes();
+        if loses_data && let Some(why) = &container.report.keeps_data {
             let text = format!(
                 "{} starts elsewhere without its data on that host: it {why}.",
                 container.name

@@ -65,7 +65,7 @@ pub(crate) struct Capacity {
 pub(crate) struct Drain {
     #[command(flatten)]
     target: Servers,
-    /// Also move the containers whose only data is in anonymous volumes. They start with empty ones.
+    /// Also move the containers whose anonymous volumes have content. They start with empty ones.
     #[arg(long)]
     discard_anonymous: bool,
     /// The name of the host.
@@ -277,8 +277,8 @@ async fn follow_drain(
                 );
                 stuck.extend(why.map(|why| format!("{container} can't move: {why}")));
                 here.insert(container.clone());
-            } else if left.contains(container) {
-                // Its predecessor stands for both.
+            } else if left.contains(container) || instance.wanted.is_leaving() {
+                // Its predecessor stands for both, and may stay after all.
             } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
                 say(&format!("{container} has moved to {host}."))?;
                 failures

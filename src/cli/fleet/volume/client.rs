@@ -137,7 +137,10 @@ impl Client {
         let is_its =
             |it: &VolumeView| it.host == transfer.to && transfer.volumes.contains(&it.name);
         let users = self.volumes().await?.into_iter().filter(is_its).flat_map(|it| it.users);
-        await_start(&self.fleet, users).await
+        let replicas = transfer.replicas.iter();
+        let taken_along =
+            replicas.map(|replica| format!("{}/{}", replica.project, replica.service));
+        await_start(&self.fleet, users.chain(taken_along).collect::<Vec<_>>()).await
     }
 }
 

@@ -17,6 +17,7 @@ const RESERVE_BYTES: u64 = 100_000_000;
 /// Moves volumes to another host.
 ///
 /// It stops the services that use them, copies and verifies the data, and starts the services on the new host.
+/// Their anonymous volumes move too. Name a container in place of the volumes to move it with all its volumes.
 ///
 /// The servers do this, so it goes on after Ctrl-C. If it fails, the users start on the old host again.
 /// The old data stays there as the volume NAME.old-TIME.
@@ -27,7 +28,7 @@ pub(crate) struct Move {
     /// End when the move has begun.
     #[arg(long)]
     detach: bool,
-    /// One or more volumes, and the new host.
+    /// One or more volumes, or one container, and the new host.
     #[arg(value_name = "VOLUME HOST")]
     pub(super) args: Vec<String>,
 }
@@ -39,7 +40,7 @@ pub(crate) struct Move {
 pub(crate) struct Cancel {
     #[command(flatten)]
     target: Target,
-    /// The volume.
+    /// The volume, or the container that moves.
     #[arg(value_name = "VOLUME")]
     pub(super) args: Vec<String>,
 }
@@ -69,6 +70,13 @@ pub async fn move_volumes(
     let transfer = client.change(&VolumeChange::Begin(intent)).await?;
     let (names, from) = (transfer.names(), shown(transfer.from.as_deref().unwrap_or_default()));
     console.print(format_args!("Moving {names} ({}) from {from} to {to}.", decimal(bytes)))?;
+    for replica in &transfer.replicas {
+        for target in replica.volumes.keys() {
+            let line =
+                format!("This includes the anonymous volume of {} at {target}.", replica.container);
+            console.print(shown(&line))?;
+        }
+    }
     if detaches {
         return Ok(());
     }
@@ -124,9 +132,10 @@ pub(super) async fn measure(client: &Client, transfer: &Transfer) -> Result<u64>
 
 /// Asks the new host how much has arrived. The volumes come one after the other.
 async fn count(client: &Client, transfer: &Transfer, bar: &Bar) -> std::convert::Infallible {
-    let (target, mut counts) = (client.host(&transfer.to), vec![0; transfer.volumes.len()]);
+    let volumes = transfer.all_volumes();
+    let (target, mut counts) = (client.host(&transfer.to), vec![0; volumes.len()]);
     loop {
-        for (name, count) in transfer.volumes.iter().zip(&mut counts) {
+        for (name, count) in volumes.iter().zip(&mut counts) {
             *count =
                 target.received(&transfer.incoming(name)).await.ok().flatten().unwrap_or(*count);
         }
@@ -139,7 +148,10 @@ impl Cancel {
     pub(super) async fn run(&self, name: &str, console: &mut Console<'_>) -> Result<()> {
         let client = Client::open(&self.target)?;
         let mut all = client.transfers().await?.list.into_iter();
-        let open = all.find(|it| it.is_open() && it.volumes.contains(name));
+        let open = all.find(|transfer| {
+            let has_container = transfer.replicas.iter().any(|replica| replica.container == name);
+            transfer.is_open() && (transfer.volumes.contains(name) || has_container)
+        });
         let Transfer { id, kind, .. } =
             open.with_context(|| format!("Nothing is under way for {name}"))?;
         // The leader can't complete a transfer that has this mark.

@@ -8,7 +8,7 @@ use client::Raw;
 use fleet_types::volumes::{Conversion, Transfer, Transfers, VolumeChange, VolumeView, view};
 use fleet_types::{State, keys};
 use futures::future::BoxFuture;
-use planner::transfers::{apply, is_remappable};
+use planner::transfers::{apply, remappable};
 use tokio::time::{sleep, timeout};
 
 use super::write::operations;
@@ -98,14 +98,19 @@ impl Admin {
             // Other programs read JSON's numbers with 53 bits.
             let new = (time::random() >> 11, time::wall_seconds());
             let (mut update, mut transfer) = apply(&state, change, new)?;
+            // The leader of an earlier release would remove the containers, and leave their volumes behind.
+            let takes_replicas = transfer.as_ref().is_some_and(|begun| !begun.replicas.is_empty());
+            if takes_replicas && !self.client.supports(Feature::Standby) {
+                let why = "a move with anonymous volumes needs this release on all servers";
+                return Err(AdminError::Refused(why.to_owned()));
+            }
             if let (VolumeChange::Begin(_), Some(begun)) =
                 (change, update.transfers.list.last_mut())
             {
                 let blob = |project: &str, id: &str| {
                     Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
                 };
-                begun.remappable.clone_from(&begun.volumes);
-                begun.remappable.retain(|volume| is_remappable(&state, volume, blob));
+                begun.remappable = remappable(&state, begun, blob);
                 transfer = Some(begun.clone());
             }
             if let VolumeChange::Convert(Conversion { project, keys: Some(prefix), .. }) = change {

@@ -49,6 +49,7 @@ impl Draft<'_> {
         }
         // Data that is worth a backup is no cache, so its service waits for it.
         let placement = &mut self.record.placement;
+        placement.backs_up_anonymous = placement.stays_for == Some(OwnData::Anonymous);
         placement.stays_for = placement.stays.as_ref().map(|_| OwnData::Named);
         self.record.upkeep.backup = Some(rule);
         Ok(())

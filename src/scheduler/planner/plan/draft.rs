@@ -129,6 +129,7 @@ impl<'a> Draft<'a> {
         instance.order = self.random();
         instance.options.timeout = self.timeout;
         instance.rollout.handover = None;
+        instance.options.spares_content &= !instance.wanted.is_active();
         if instance.wanted == Wanted::Run {
             instance.history.has_run = true;
             instance.history.resumes = false;

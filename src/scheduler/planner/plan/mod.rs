@@ -24,10 +24,12 @@
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal` | containers that leave, and the end of a project |
 //! | `volumes` | which services stop while a volume is moved, restored or backed up |
+//! | `anonymous`, `moved_replicas` | how a replica with anonymous volumes leaves its host; which ones a move takes along |
 //! | `standby`, `standby_delay` | the same for a conversion or a planned move of `x-standby` |
 //! | `losses` | when a host counts as gone |
 //! | `dry_run` | all steps of a change, for `--dry-run` |
 
+mod anonymous;
 mod choose;
 mod copy_pins;
 mod dependencies;
@@ -40,6 +42,7 @@ mod healing;
 mod identity;
 mod jobs;
 mod losses;
+mod moved_replicas;
 mod needed_volumes;
 mod newest;
 mod peers;
@@ -68,6 +71,7 @@ pub use draft::Plan;
 pub(crate) use dry_run::carry_out;
 pub use dry_run::dry_run;
 pub use losses::{Slowdown, find_losses};
+pub(crate) use moved_replicas::{Cargo, cargo_of, has_movable_volumes, replicas_with};
 pub use planner::plan;
 pub(crate) use standby::{check_standby_host, have_users_stopped, stopping_time};
 pub(crate) use standby_delay::{Delay, delay_of_move, has_transfer, wants_move};

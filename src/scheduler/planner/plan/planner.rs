@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{CopyData, Goal, Project, Standing, State, VolumeHost, Wanted};
 
+use super::anonymous;
 use super::copy_pins::ServicePins;
 use super::draft::{Draft, Plan};
 use super::fit::Loads;
@@ -69,6 +70,9 @@ fn plan_project<'a>(
     round: &mut Round<'a>,
     draft: &mut Draft<'a>,
 ) {
+    if anonymous::follow(view, draft) {
+        return;
+    }
     if !view.project.is_ending
         && (note_machines(view, draft) || roll_back(view, draft) || undo_failed_moves(view, draft))
     {

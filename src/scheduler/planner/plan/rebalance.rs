@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use fleet_types::api::Action;
 use fleet_types::{Goal, Move, Resources, Restart, Standing, State, Strain, Wanted};
 
+use super::anonymous::needs_last_look;
 use super::draft::Draft;
 use super::removal::{remove, why_not_ready};
 use super::service::{Missing, ServicePlanner};
@@ -215,10 +216,21 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             && !(service.is_global || service.is_changing() || service.one_off_of.is_some())
             && self.pins.shared.is_none()
             && self.updater.are_dependencies_ready()
-            && view.may_overlap(name, service)
+            && self.can_spare_a_copy()
             && copies.len() == service.replicas as usize
             && copies.iter().all(is_steady)
             && view.leaving.iter().all(|copy| copy.instance.service != name)
+    }
+
+    /// Whether the service goes on while one copy moves. One with anonymous volumes stops before its successor starts.
+    fn can_spare_a_copy(&self) -> bool {
+        let Updater { view, name, service, .. } = self.updater;
+        if !service.placement.stays_only_for_anonymous() {
+            return view.may_overlap(name, service);
+        }
+
+        let sharing = fleet_types::Service { shares_storage: true, ..service.clone() };
+        service.replicas > 1 && view.may_overlap(name, &sharing)
     }
 
     fn may_move(&self, placed: &Placed<'a>) -> bool {
@@ -393,6 +405,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         self.draft.log(Action::Rebalance, name, (placed.name, to), &reason);
         self.draft.edit_and_order(placed, |next| {
             next.wanted = Wanted::Retire;
+            next.options.spares_content = needs_last_look(view, placed);
             next.history.moved = Some(Move::Leaving(now));
         });
         self.loads.of(to).add(name, service);

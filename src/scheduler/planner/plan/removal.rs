@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::api::Action;
 use fleet_types::{Goal, Standing, Trouble, Wanted};
 
+use super::anonymous::needs_last_look;
 use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
 use super::roles::{hand_over, has_heir, stops_later};
@@ -24,7 +25,15 @@ pub(super) fn remove(
         || project.purged.contains(&placed.instance.service);
     let wanted = if purges { Wanted::Purge } else { Wanted::Remove };
     draft.decide(Action::Remove, placed.name, placed.host, why);
-    draft.edit_and_order(placed, |next| next.wanted = wanted);
+    let spares_content = if placed.instance.wanted == Wanted::Retire {
+        placed.instance.options.spares_content
+    } else {
+        matches!(why, Cause::Leaves(_)) && needs_last_look(view, placed)
+    };
+    draft.edit_and_order(placed, |next| {
+        next.wanted = wanted;
+        next.options.spares_content = spares_content;
+    });
 }
 
 /// Forgets the containers whose removal is over, and returns them by name.

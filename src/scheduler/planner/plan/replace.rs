@@ -82,6 +82,7 @@ impl<'a> Updater<'_, 'a> {
         let Instance { number, options, rollout, history, .. } = old.instance;
         let mut new = self.new_instance(*number, history.reason.clone(), draft);
         new.options.former_name.clone_from(&options.former_name);
+        new.luggage.clone_from(&old.instance.luggage);
         new.history.moved = history.moved;
         new.history.has_left_home = history.has_left_home;
         // Outside of an update, a check matters only if something works that the new container takes over from.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::api::Action;
 use fleet_types::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
 
+use super::anonymous::{movable_volumes, needs_last_look};
 use super::choose::Chooser;
 use super::copy_pins::{ServicePins, old_volume};
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
@@ -267,7 +268,10 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let serves = placed.is_working() || placed.instance.rollout.predecessor.is_some();
         let retires = serves && self.is_mobile() && service.goal == Goal::Running;
         if retires {
-            self.draft.edit_and_order(placed, |next| next.wanted = Wanted::Retire);
+            self.draft.edit_and_order(placed, |next| {
+                next.wanted = Wanted::Retire;
+                next.options.spares_content = needs_last_look(view, placed);
+            });
         } else {
             remove(view, placed, &Cause::Leaves(why), self.draft);
         }
@@ -318,7 +322,10 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let Updater { view, name, service, .. } = self.updater;
         let (home, copies) = (view.project.home.as_str(), view.copies(name));
         let since = placed.instance.basis.revision;
-        let has_ports = !service.placement.ports.is_empty() && service.started > since;
+        // Earlier releases have kept a copy with anonymous volumes where it began, and an unchanged `up` leaves it there.
+        let may_return = service.placement.stays.is_none() || placed.instance.history.has_left_home;
+        let has_ports =
+            !service.placement.ports.is_empty() && service.started > since && may_return;
         let follows = view.project.home_since > Some(since)
             && service.replicas == 1
             && service.placement.gathers();
@@ -348,7 +355,14 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
         if let Some(why) = data {
             let is_leaving = view.state.is_drained(host) || placed.standing != Standing::Up;
+            let can_move =
+                placed.standing == Standing::Up && !movable_volumes(view, placed).is_empty();
+            let container = placed.name;
             return Some(match service.placement.stays_for {
+                Some(OwnData::Anonymous) if is_leaving && can_move => {
+                    Immovable::MovableOrCache { container, host, why }
+                }
+                _ if can_move => Immovable::MovableData { container, host, why },
                 Some(OwnData::Anonymous) if is_leaving => Immovable::AnonymousData { host, why },
                 _ => Immovable::OwnData { host, why },
             });

@@ -10,6 +10,7 @@ use fleet_types::{
     Wanted,
 };
 
+use super::anonymous::needs_last_look;
 use super::gathering::Gathering;
 use super::removal::is_retirement_held_up;
 use crate::reasons::Failure;
@@ -237,7 +238,9 @@ impl<'a> PlanningView<'a> {
 
     /// Whether a container that leaves has to end before its successor starts.
     pub(super) fn must_end_first(&self, leaving: &Placed<'_>, service: &Service) -> bool {
-        leaving.instance.spec.is_singleton || !self.may_overlap(&leaving.instance.service, service)
+        leaving.instance.spec.is_singleton
+            || !self.may_overlap(&leaving.instance.service, service)
+            || needs_last_look(self, leaving)
     }
 
     /// Whether a copy may run beside its replacement on another host.
@@ -302,8 +305,17 @@ impl<'a> PlanningView<'a> {
             return None;
         }
 
+        // The data of a removed host is given up or restored below, however little it was.
+        let Placed { host, instance, report, standing, .. } = *placed;
+        if standing != Standing::Removed
+            && self.state.has_only_empty_volumes(service, host, instance, report)
+        {
+            return None;
+        }
+
         // One that was never ordered to start has no data, unless it has replaced another one.
-        let is_new = placed.instance.wanted == Wanted::Pull && placed.report.id.is_empty();
+        let is_new =
+            instance.wanted == Wanted::Pull && report.id.is_empty() && instance.luggage.is_none();
         let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
         let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
         let (is_removed, kind) =

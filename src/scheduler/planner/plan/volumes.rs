@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use fleet_types::api::{Action, Decision};
-use fleet_types::volumes::{Kind, Transfer};
-use fleet_types::{Goal, Project, Service, Standing, State, Wanted};
+use fleet_types::volumes::{Kind, Luggage, Transfer};
+use fleet_types::{Goal, Instance, Project, Service, Standing, State, Wanted};
 
+use super::anonymous::needs_last_look;
 use super::copy_pins::old_volume;
 use super::draft::{Draft, Plan};
 use super::fit::{Loads, admits, has_room};
@@ -65,13 +66,11 @@ fn views<'a>(state: &'a State, volumes: &BTreeSet<String>) -> Vec<PlanningView<'
 }
 
 /// The projects with users of a transfer.
-fn views_of<'a>(state: &'a State, transfer: &Transfer) -> Vec<PlanningView<'a>> {
+pub(super) fn views_of<'a>(state: &'a State, transfer: &Transfer) -> Vec<PlanningView<'a>> {
     let mut all = views(state, &transfer.volumes);
-    let named = transfer
-        .services
-        .iter()
-        .filter_map(|name| state.projects.get_key_value(name.split_once('/')?.0));
-    for (name, project) in named {
+    let of_services = transfer.services.iter().filter_map(|name| Some(name.split_once('/')?.0));
+    let named = of_services.chain(transfer.replicas.iter().map(|replica| replica.project.as_str()));
+    for (name, project) in named.filter_map(|name| state.projects.get_key_value(name)) {
         if all.iter().all(|view| view.name != name) {
             all.push(PlanningView::new(state, name, project));
         }
@@ -79,9 +78,14 @@ fn views_of<'a>(state: &'a State, transfer: &Transfer) -> Vec<PlanningView<'a>> 
     all
 }
 
-/// The numbers of the copies whose own volumes are in a transfer.
-fn owners(service: &Service, transfer: &Transfer) -> BTreeSet<u32> {
-    transfer.volumes.iter().filter_map(|volume| service.copy_with_volume(volume)).collect()
+/// The numbers of the copies whose own volumes are in a transfer, named or anonymous.
+pub(super) fn owners(
+    project: &str,
+    (name, service): (&str, &Service),
+    transfer: &Transfer,
+) -> BTreeSet<u32> {
+    let named = transfer.volumes.iter().filter_map(|volume| service.copy_with_volume(volume));
+    named.chain(transfer.replicas_of(project, name).map(|replica| replica.number)).collect()
 }
 
 /// Whether a transfer concerns a service as a whole.
@@ -97,8 +101,10 @@ fn is_user(
 fn users_in<'a>(view: &PlanningView<'a>, transfer: &Transfer) -> Vec<(&'a str, &'a Service)> {
     let project = view.project;
     let all = project.services.iter().map(|(name, service)| (name.as_str(), service));
-    all.filter(|user| is_user(view, *user, transfer) || !owners(user.1, transfer).is_empty())
-        .collect()
+    all.filter(|user| {
+        is_user(view, *user, transfer) || !owners(view.name, *user, transfer).is_empty()
+    })
+    .collect()
 }
 
 /// The containers of a user that a transfer concerns. Each copy of a global service has its own volume.
@@ -108,7 +114,8 @@ fn concerned<'s, 'a>(
     transfer: &'s Transfer,
 ) -> impl Iterator<Item = &'s Placed<'a>> {
     let leaving = view.leaving.iter().filter(move |copy| copy.instance.service == name);
-    let only = (!is_user(view, (name, service), transfer)).then(|| owners(service, transfer));
+    let only = (!is_user(view, (name, service), transfer))
+        .then(|| owners(view.name, (name, service), transfer));
     view.copies(name)
         .iter()
         .chain(leaving)
@@ -186,12 +193,12 @@ pub(crate) fn companions(state: &State, volumes: &BTreeSet<String>) -> BTreeSet<
 }
 
 /// Whether a group is one service whose copies share no volume, so that each may have another host.
-fn is_spread<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> bool {
+pub(super) fn is_spread<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> bool {
     matches!(group[..], [(_, service)] if service.has_copy_volumes() && pins::volumes(view, service).next().is_none())
 }
 
 /// The volumes of a group, in sets that have to be on one host.
-fn units<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> Vec<Vec<String>> {
+pub(super) fn units<'a>(view: &PlanningView<'a>, group: &pins::Group<'a>) -> Vec<Vec<String>> {
     let owning = group.iter().filter(|(_, service)| service.has_copy_volumes());
     let own = owning.flat_map(|(_, service)| {
         (1..=service.replicas).map(|number| service.volumes_of_copy(number).collect::<Vec<_>>())
@@ -240,14 +247,19 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
         let has_one =
             |service: &Service| transfer.volumes.iter().any(|volume| service.uses_volume(volume));
         let groups = groups(&view).into_iter().filter(|group| {
-            group
-                .iter()
-                .any(|(name, service)| has_one(service) || transfer.names_service(view.name, name))
+            group.iter().any(|(name, service)| {
+                has_one(service)
+                    || transfer.names_service(view.name, name)
+                    || transfer.replicas_of(view.name, name).next().is_some()
+            })
         });
-        let members =
-            groups.flat_map(|group| std::iter::repeat(is_spread(&view, &group)).zip(group));
+        let has_only_replicas = transfer.volumes.is_empty() && !transfer.replicas.is_empty();
+        let members = groups.flat_map(|group| {
+            let is_spread = is_spread(&view, &group) || has_only_replicas && group.len() == 1;
+            std::iter::repeat(is_spread).zip(group)
+        });
         for (is_spread, (name, service)) in members {
-            let only = is_spread.then(|| owners(service, transfer));
+            let only = is_spread.then(|| owners(view.name, (name, service), transfer));
             let moves = |copy: &&Placed<'_>| {
                 only.as_ref().is_none_or(|only| only.contains(&copy.instance.number))
             };
@@ -258,7 +270,8 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
                 return Err(refusal(UserMisfit::Home { home, why }));
             }
             for placed in copies.iter().filter(moves).filter(|copy| copy.host != to) {
-                if let Some(why) = view.own_data(service, placed) {
+                let is_taken_along = luggage(view.name, placed, transfer).is_some();
+                if !is_taken_along && let Some(why) = view.own_data(service, placed) {
                     return Err(refusal(UserMisfit::OtherData { host: placed.host, why }));
                 }
             }
@@ -315,7 +328,7 @@ pub(super) fn hold<'a>(
     for transfer in transfers.list.iter().filter(|transfer| transfer.holds()) {
         for placed in concerned(view, (name, service), transfer) {
             if !stops_later(view, placed, !service.is_global) {
-                stop(placed, transfer, draft);
+                stop(view, placed, transfer, draft);
             }
         }
     }
@@ -333,35 +346,63 @@ pub(super) fn hold_copies(
 ) -> BTreeSet<u32> {
     let mut held = BTreeSet::new();
     for transfer in view.state.transfers.list.iter().filter(|transfer| transfer.holds()) {
-        for number in
-            owners(service, transfer).into_iter().filter(|number| *number <= service.replicas)
+        for number in owners(view.name, (name, service), transfer)
+            .into_iter()
+            .filter(|number| *number <= service.replicas)
         {
             held.insert(number);
             draft.mark_busy();
             draft.wait(name, Awaited::Transfer(transfer));
             let Some(copy) = view.copy(name, number) else { continue };
             if copy.instance.wanted != Wanted::Run || hand_over(view, service, copy, draft) {
-                stop(copy, transfer, draft);
+                stop(view, copy, transfer, draft);
             }
         }
     }
     held
 }
 
-fn stop(placed: &Placed<'_>, transfer: &Transfer, draft: &mut Draft<'_>) {
+/// What a container keeps in place of its anonymous volumes, if a move takes it along.
+fn luggage(project: &str, placed: &Placed<'_>, transfer: &Transfer) -> Option<Luggage> {
+    let mut replicas = transfer.replicas_of(project, &placed.instance.service);
+    let replica = replicas.find(|replica| replica.number == placed.instance.number)?;
+
+    // The container may have been created anew at the moment when the move began.
+    let mut reported = placed.report.anonymous.iter();
+    let is_meant = transfer.from.as_deref() == Some(placed.host)
+        && placed.instance.run.is_none()
+        && (replica.volumes.is_empty()
+            || reported.all(|(target, volume)| replica.volumes.get(target) == Some(&volume.name)));
+    is_meant.then(|| Luggage { transfer: transfer.id, volumes: replica.volumes.clone() })
+}
+
+/// The record of a container that a transfer removes from its host.
+fn vacated(view: &PlanningView<'_>, placed: &Placed<'_>, transfer: &Transfer) -> Instance {
+    let (mut next, luggage) = (placed.instance.clone(), luggage(view.name, placed, transfer));
+    next.options.vacates = true;
+    next.options.spares_content = luggage.is_none() && needs_last_look(view, placed);
+    next.luggage = luggage.or(next.luggage);
+    next
+}
+
+fn stop(view: &PlanningView<'_>, placed: &Placed<'_>, transfer: &Transfer, draft: &mut Draft<'_>) {
     let instance = placed.instance;
     if instance.run.is_none() && keep_if_ended(placed, draft) {
         return;
     }
     if matches!(instance.wanted, Wanted::Run | Wanted::Prepare) {
         draft.decide(Action::Stop, placed.name, placed.host, &Cause::Transfer(transfer));
-        draft.edit_and_order(placed, |next| {
-            next.wanted = Wanted::Stop;
-            next.options.vacates = transfer.relocates();
-            next.history.resumes = next.history.has_run;
-        });
-    } else if transfer.relocates() {
-        vacate(placed, draft);
+        let mut next =
+            if transfer.relocates() { vacated(view, placed, transfer) } else { instance.clone() };
+        next.wanted = Wanted::Stop;
+        next.options.vacates = transfer.relocates();
+        next.history.resumes = next.history.has_run;
+        draft.order(placed.host, placed.name, next);
+    } else if transfer.relocates() && matches!(instance.wanted, Wanted::Stop | Wanted::Keep) {
+        let next = vacated(view, placed, transfer);
+        if next != *instance {
+            draft.store(placed.host, placed.name, next);
+        }
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) enum Cause<'a> {
     StandbyConversion,
     #[error("for {}", Awaited::StandbyMove)]
     StandbyMove,
+    #[error("an anonymous volume of the replica is no longer known to be empty")]
+    AnonymousContent,
     #[error("a command restarts it")]
     RestartCommand,
     #[error("it restarts with a dependency")]

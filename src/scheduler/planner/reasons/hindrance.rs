@@ -184,6 +184,15 @@ pub(crate) enum Immovable<'a> {
     )]
     AnonymousData { host: &'a str, why: &'a str },
     #[error(
+        "it has data on {host}: {why}; \"portolan volume move {container} HOST\" moves it with that data"
+    )]
+    MovableData { container: &'a str, host: &'a str, why: &'a str },
+    #[error(
+        "it has data on {host}: {why}; \"portolan volume move {container} HOST\" moves it with that \
+         data, and \"portolan node drain --discard-anonymous {host}\" without"
+    )]
+    MovableOrCache { container: &'a str, host: &'a str, why: &'a str },
+    #[error(
         "it had data on that machine: it {why}; restore that on a host that fits, and \"portolan \
          compose up -d --force-recreate {service}\" starts it with what that host has"
     )]

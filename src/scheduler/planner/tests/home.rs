@@ -28,7 +28,7 @@ impl Fleet {
         self.state.live.insert(host.to_owned());
     }
 
-    fn relocation(&self, host: &str) -> Result<Relocation, String> {
+    pub(super) fn relocation(&self, host: &str) -> Result<Relocation, String> {
         let blob = |id: &str| self.blobs.get(id).cloned();
         let given = Given { first: Project::default(), now: 0, blob: &blob };
         let changed = apply(&self.state, "p", &Change::Home(host.to_owned()), &given);

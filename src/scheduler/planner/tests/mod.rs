@@ -1,5 +1,6 @@
 //! Scenarios of the planner.
 
+mod anonymous;
 mod conversions;
 mod copy_volumes;
 mod creating;

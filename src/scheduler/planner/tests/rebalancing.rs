@@ -67,6 +67,21 @@ fn web(replicas: u32) -> Value {
 }
 
 #[test]
+fn only_a_replica_with_empty_volumes_is_rebalanced_and_it_stops_first() {
+    for (is_empty, hosts) in [(true, "h1 h2"), (false, "h1 h1")] {
+        let mut service = web(2);
+        service["placement"] = json!({"stays": "has one", "stays_for": "anonymous"});
+        let mut watched = Watched::with_new_host(2, &json!({"web": service}));
+        for container in ["p-web-1", "p-web-2"] {
+            watched.fleet.report_volume(container, is_empty);
+        }
+        watched.pass(120, 0);
+        assert_eq!(watched.fleet.hosts("web"), hosts);
+        assert_eq!(watched.fleet.ordered(Wanted::Prepare).len(), usize::from(is_empty));
+    }
+}
+
+#[test]
 fn a_new_host_gets_its_share_one_copy_at_a_time_and_then_nothing_moves() {
     let mut watched = Watched::with_new_host(3, &json!({"web": web(9)}));
     watched.fleet.state.projects.get_mut("p").unwrap().timeout = Some(0);

@@ -7,9 +7,9 @@ use fleet_types::volumes::{
 };
 use fleet_types::{Standing, State, VolumeHost};
 
-use super::{conversion, copies};
+use super::{conversion, copies, replicas};
 use crate::commands::{Refusal, refuse};
-use crate::plan::{check_host, companions, users};
+use crate::plan::{Cargo, check_host, companions, replicas_with, users};
 
 /// Maximum number of transfers under way, of the volumes of one, and of leftovers.
 const OPEN_MAX: usize = 8;
@@ -183,6 +183,34 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     if state.transfers.open().count() >= OPEN_MAX {
         return refuse(format!("{OPEN_MAX} transfers are under way; wait for one"));
     }
+    if kind == Kind::Move
+        && let Some(to) = &host
+        && let Some(cargo) = replicas::find(state, &volumes)?
+    {
+        return begin_with_container(state, cargo, to);
+    }
+    begin_with_volumes(state, Intent { kind, volumes, host, replaces }, &first)
+}
+
+/// Begins the move of all that keeps one container on its host.
+fn begin_with_container(state: &State, cargo: Cargo, to: &str) -> Result<Transfer> {
+    let Cargo { host, volumes, replicas } = cargo;
+    if let Some(first) = volumes.first().cloned() {
+        let volumes = companions(state, &volumes);
+        let intent =
+            Intent { kind: Kind::Move, volumes, host: Some(to.to_owned()), replaces: false };
+        return begin_with_volumes(state, intent, &first);
+    }
+
+    let transfer =
+        Transfer { replicas, from: Some(host), to: to.to_owned(), ..Transfer::default() };
+    check_hosts(state, &transfer)?;
+    check_users(state, &transfer)?;
+    Ok(transfer)
+}
+
+fn begin_with_volumes(state: &State, intent: Intent, first: &str) -> Result<Transfer> {
+    let Intent { kind, volumes, host, replaces } = intent;
     volumes.iter().try_for_each(|name| check_volume(state, name))?;
     let step = if kind == Kind::Restore { Step::Receiving } else { Step::Stopping };
     let mut transfer = Transfer { kind, volumes, step, replaces, ..Transfer::default() };
@@ -190,7 +218,7 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
     if kind == Kind::Move {
         transfer.volumes.iter().try_for_each(|name| check_standby(state, name, None))?;
     } else if let Some(host) = &host {
-        check_standby(state, &first, Some(host))?;
+        check_standby(state, first, Some(host))?;
     }
     transfer.from = match (&global, &host) {
         (Some(user), _) if kind == Kind::Move || host.is_none() => {
@@ -199,10 +227,10 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
             return refuse(format!("{name} is global, so each host has its own {first}{advice}"));
         }
         (Some(_), _) => host.clone(),
-        (None, Some(host)) if kind != Kind::Move && !state.volumes.contains_key(&first) => {
-            Some(host.clone()).filter(|host| state.has_volume(host, &first))
+        (None, Some(host)) if kind != Kind::Move && !state.volumes.contains_key(first) => {
+            Some(host.clone()).filter(|host| state.has_volume(host, first))
         }
-        (None, _) => locate(state, &first)?,
+        (None, _) => locate(state, first)?,
     };
     let only = state.hosts.keys().next().filter(|_| state.hosts.len() == 1);
     transfer.to = match (host.or_else(|| transfer.from.clone()).or(only.cloned()), &transfer.from) {
@@ -214,6 +242,9 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
         }
         (Some(to), _) => to,
     };
+    if kind == Kind::Move {
+        transfer.replicas = replicas_with(state, &transfer);
+    }
     check_hosts(state, &transfer)?;
     check_users(state, &transfer)?;
     Ok(transfer)
@@ -230,7 +261,7 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
         _ => return refuse(format!("{to} is down")),
     }
     if let Some(name) =
-        transfer.volumes.iter().find(|volume| state.transfers.is_leftover(to, volume))
+        transfer.all_volumes().into_iter().find(|volume| state.transfers.is_leftover(to, volume))
     {
         return refuse(format!(
             "{to} has not yet renamed its old {name}; remove the containers that use it there"
@@ -242,6 +273,9 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
             refuse(format!("{names} is on {from}; --replace takes the restored one in its place"))
         }
         Kind::Move if from == to => refuse(format!("{names} is on {to} already")),
+        Kind::Move if state.standing(from) != Standing::Up && transfer.volumes.is_empty() => {
+            refuse(format!("{names} is on {from}, which is down"))
+        }
         Kind::Move if state.standing(from) != Standing::Up => refuse(format!(
             "{names} is on {from}, which is down; \"volume restore --host {to} --replace\" brings a backup there"
         )),
@@ -277,6 +311,7 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
     if !transfer.relocates() {
         return Ok(());
     }
+    replicas::check(state, transfer)?;
     check_host(state, transfer).map_err(|misfit| Refusal::Invalid(misfit.to_string()))?;
     let together = companions(state, &transfer.volumes);
     if transfer.kind == Kind::Move && together != transfer.volumes {

@@ -2,7 +2,7 @@
 //!
 //! `command` begins a transfer, and `steps` takes it further. `plan/volumes.rs` keeps its users stopped meanwhile.
 //! `conversion` gives data the name for or without `x-per-copy`, and `copies` has the other commands for such volumes.
-//! `relocation` finds what has to move when a project gets another home host.
+//! `relocation` finds what has to move when a project gets another home host. `replicas` has the rules for anonymous volumes.
 //!
 //! The users of a volume are the services that mount it, in any project, and those that share their mounts or namespaces. A
 //! transfer waits until a running job or update of a user has ended. Nothing starts the users during the transfer, and `compose
@@ -19,10 +19,11 @@ mod conversion_plan;
 mod copies;
 mod owners;
 mod relocation;
+mod replicas;
 mod steps;
 
 pub use command::apply;
 pub use conversion_plan::assume_converted;
-pub use owners::is_remappable;
+pub use owners::{is_remappable, remappable};
 pub use relocation::{add_other_projects, relocation};
 pub use steps::{Facts, advance, has_arrived};

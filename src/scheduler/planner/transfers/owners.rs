@@ -12,6 +12,8 @@
 //! A range must begin with 65,536 IDs in one line of `/etc/subuid` and `/etc/subgid`. Otherwise a move or a restore from or to
 //! another range is refused, and an archive without a range keeps its IDs.
 
+use std::collections::BTreeSet;
+
 use fleet_types::State;
 use fleet_types::template::Template;
 use fleet_types::volumes::Transfer;
@@ -26,13 +28,33 @@ pub fn is_remappable<'a>(
     blob: impl Fn(&str, &str) -> Option<&'a Raw>,
 ) -> bool {
     let transfer = Transfer { volumes: [volume.to_owned()].into(), ..Transfer::default() };
-    let template = |project: &str, service: &str| {
-        let id = &state.projects.get(project)?.services.get(service)?.template;
-        Template::decode(&blob(project, id)?.0).ok()
-    };
-    users(state, &transfer).iter().all(|user| {
-        template(user.project, user.service).is_some_and(|template| !has_host_ids(&template))
-    })
+    users(state, &transfer).iter().all(|user| is_remapped(state, user.project, user.service, &blob))
+}
+
+/// Those of a transfer's named and anonymous volumes of which no user has `userns_mode: host`.
+pub fn remappable<'a>(
+    state: &State,
+    transfer: &Transfer,
+    blob: impl Fn(&str, &str) -> Option<&'a Raw>,
+) -> BTreeSet<String> {
+    let named = transfer.volumes.iter().filter(|volume| is_remappable(state, volume, &blob));
+    let replicas = transfer
+        .replicas
+        .iter()
+        .filter(|replica| is_remapped(state, &replica.project, &replica.service, &blob));
+    named.chain(replicas.flat_map(|replica| replica.volumes.values())).cloned().collect()
+}
+
+fn is_remapped<'a>(
+    state: &State,
+    project: &str,
+    service: &str,
+    blob: impl Fn(&str, &str) -> Option<&'a Raw>,
+) -> bool {
+    let service = state.projects.get(project).and_then(|record| record.services.get(service));
+    let template =
+        service.and_then(|service| Template::decode(&blob(project, &service.template)?.0).ok());
+    template.is_some_and(|template| !has_host_ids(&template))
 }
 
 /// Whether the containers see the owners as they are on the disk.

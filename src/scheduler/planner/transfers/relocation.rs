@@ -17,7 +17,7 @@ use super::command::apply;
 use super::owners::has_host_ids;
 use crate::commands::{Given, Refusal, refuse};
 use crate::mounts::{folder_of, mounted_paths, needs_home};
-use crate::plan::companions;
+use crate::plan::{cargo_of, companions, has_movable_volumes};
 
 /// What it means for its data if the stored project `name` becomes `after`.
 ///
@@ -63,6 +63,7 @@ pub fn relocation(
     let mut state = state.clone();
     state.projects.insert(name.to_owned(), after.clone());
     add_volumes(&state, after, &before.home, &mut relocation)?;
+    add_replicas(&state, (name, after), &mut relocation)?;
     Ok(relocation)
 }
 
@@ -155,8 +156,13 @@ fn check_service(
     from: &str,
 ) -> Result<(), Refusal> {
     let assignment = state.assignments.get(project).and_then(|all| all.get(from));
-    let mut instances = assignment.iter().flat_map(|assignment| assignment.instances.values());
-    let is_there = instances.any(|instance| instance.service == name && instance.run.is_none());
+    let mut instances = assignment.iter().flat_map(|assignment| &assignment.instances);
+    let is_there = instances.any(|(container, instance)| {
+        instance.service == name
+            && instance.run.is_none()
+            && state.has_own_data(project, from, container)
+            && !can_move(state, project, from, container)
+    });
     let stays = service.placement.stays.as_ref();
     if let Some(why) = stays.filter(|_| is_there && !state.discards_anonymous(from)) {
         return refuse(format!(
@@ -172,6 +178,44 @@ fn check_service(
         )),
         None => Ok(()),
     }
+}
+
+/// Whether a move can take the anonymous volumes of a container along.
+fn can_move(state: &State, project: &str, host: &str, container: &str) -> bool {
+    state.standing(host) == Standing::Up && has_movable_volumes(state, project, container)
+}
+
+/// Adds the containers that need the new home host, and have data only in anonymous volumes. Others move with their
+/// named volumes.
+fn add_replicas(
+    state: &State,
+    (name, project): (&str, &Project),
+    relocation: &mut Relocation,
+) -> Result<(), Refusal> {
+    let mut taken = BTreeSet::new();
+    let assignments = state.assignments.get(name).into_iter().flatten();
+    for (host, assignment) in assignments.filter(|(host, _)| **host != project.home) {
+        for (container, instance) in &assignment.instances {
+            let service = project.services.get(&instance.service);
+            let has_to_move = service.is_some_and(needs_home)
+                && !taken.contains(container)
+                && state.has_own_data(name, host, container)
+                && can_move(state, name, host, container);
+            if !has_to_move
+                || cargo_of(state, container).iter().any(|cargo| cargo.replicas.is_empty())
+            {
+                continue;
+            }
+
+            let (volumes, to) = (BTreeSet::from([container.clone()]), Some(project.home.clone()));
+            let intent = Intent { kind: Kind::Move, volumes, host: to, replaces: false };
+            let (_, transfer) = apply(state, &VolumeChange::Try(intent.clone()), (0, 0))?;
+            let replicas = transfer.into_iter().flat_map(|transfer| transfer.replicas);
+            taken.extend(replicas.map(|replica| replica.container));
+            relocation.moves.push(intent.volumes);
+        }
+    }
+    Ok(())
 }
 
 /// Adds the volumes that are on the former home host, and those of the services that need the new one.

@@ -10,7 +10,7 @@ use fleet_types::{Standing, State};
 use super::command::placed;
 use super::conversion::write_end;
 use crate::plan::{check_host, have_stopped, users};
-use crate::reasons::{Abort, TransferEvent};
+use crate::reasons::{Abort, Misfit, TransferEvent, UserMisfit};
 
 /// How long a host may be down before its transfer is given up. A new leader may have ended its lease.
 const ABSENCE_MAX: Duration = Duration::from_secs(5);
@@ -50,24 +50,24 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
         if step == transfer.step {
             continue;
         }
-        let volumes = transfer.volumes.iter().cloned();
         match step {
             Step::Done if transfer.converts() => write_end(state, transfer, &mut update),
             Step::Failed(_) if transfer.converts() && transfer.step == Step::Working => {
                 update.transfers.leave(&transfer.to, transfer.renames.values().cloned());
             }
             Step::Done if transfer.relocates() => {
-                let hosts = volumes
-                    .clone()
-                    .map(|volume| (volume.clone(), placed(state, &volume, &transfer.to)));
+                let hosts = transfer
+                    .volumes
+                    .iter()
+                    .map(|volume| (volume.clone(), placed(state, volume, &transfer.to)));
                 update.hosts.extend(hosts);
                 if let Some(from) = &transfer.from {
-                    update.transfers.leave(from, volumes);
+                    update.transfers.leave(from, transfer.all_volumes().into_iter().cloned());
                 }
             }
             // The copy may have the volume's name already.
             Step::Failed(_) if transfer.relocates() && transfer.step == Step::Working => {
-                update.transfers.leave(&transfer.to, volumes);
+                update.transfers.leave(&transfer.to, transfer.all_volumes().into_iter().cloned());
             }
             _ => {}
         }
@@ -128,6 +128,14 @@ fn next<'a>(state: &'a State, transfer: &'a Transfer, facts: &'a Facts) -> Resul
             return Err(Abort::HostDown(host));
         }
     }
+    // A host keeps a container that has written to an empty volume as it stopped.
+    if *step == Step::Stopping
+        && transfer.relocates()
+        && let Err(misfit @ Misfit::User { why: UserMisfit::OtherData { .. }, .. }) =
+            check_host(state, transfer)
+    {
+        return Err(Abort::Misfit(misfit));
+    }
     match (step, facts.results.get(id)) {
         (Step::Stopping, _) if have_stopped(state, transfer) => Ok(Step::Working),
         (Step::Stopping, _) if facts.late.contains(id) => Err(Abort::UsersRun),
@@ -143,9 +151,11 @@ fn next<'a>(state: &'a State, transfer: &'a Transfer, facts: &'a Facts) -> Resul
     }
 }
 
-/// Whether the new host is up and lists the volumes.
+/// Whether the new host is up and lists the volumes. No host lists anonymous ones.
 pub fn has_arrived(state: &State, transfer: &Transfer) -> bool {
     let to = &transfer.to;
     let has = |name| state.hosts.get(to).is_some_and(|record| record.volumes.contains_key(name));
-    state.standing(to) == Standing::Up && transfer.arrivals().into_iter().all(|(_, name)| has(name))
+    let arrivals = transfer.arrivals().into_iter().map(|(_, name)| name);
+    let mut named = arrivals.filter(|name| transfer.converts() || transfer.volumes.contains(*name));
+    state.standing(to) == Standing::Up && named.all(has)
 }
