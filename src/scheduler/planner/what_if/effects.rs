@@ -336,14 +336,10 @@ impl Harmed<'_> {
         let runs = copies.here + copies.elsewhere > 0;
         let is_entrance = self.project.1.home == self.host && !reach.is_on_all_hosts;
         let text = format!("loses its published ports at {}, its home host", self.host);
-        (runs && is_entrance && !reach.ports.is_empty()).then(|| {
-            self.effect(
-                Harm::Stops,
-                Target::Ports,
-                &text,
-                Some("x-publish: all, and clients that know several hosts"),
-            )
-        })
+        let value = if reach.balances_ports { "[all, balanced]" } else { "all" };
+        let advice = format!("x-publish: {value}, and clients that know several hosts");
+        (runs && is_entrance && !reach.ports.is_empty())
+            .then(|| self.effect(Harm::Stops, Target::Ports, &text, Some(&advice)))
     }
 
     /// What it has on this host only, in a few words.
