@@ -72,9 +72,18 @@ impl Kill {
             let spec = &container.instance.spec;
             is_fatal && spec.is_singleton && spec.restart != Restart::Never
         };
-        let singletons = containers.extract_if(.., is_revived);
-        let singletons: BTreeSet<_> =
-            singletons.map(|copy| copy.instance.service.clone()).collect();
+        let revived: Vec<_> = containers.extract_if(.., is_revived).collect();
+        let (hooked, revived): (Vec<_>, Vec<_>) = revived.into_iter().partition(|replica| {
+            let service = named.view.project.services.get(&replica.instance.service);
+            service.is_some_and(|service| service.has_pre_stop)
+        });
+        let singletons = services_of(&revived);
+        // A stop would wait for their `pre_stop`, so they also get the signal.
+        if !hooked.is_empty() && !invocation.dry_run {
+            order_stop(&named, &hooked, invocation).await?;
+        }
+        containers.extend(hooked);
+
         // The signal may mean "reload", after an edit of a moment ago.
         if !invocation.dry_run && self.signal.to_uppercase().trim_start_matches("SIG") == "HUP" {
             for container in &containers {
@@ -110,6 +119,21 @@ impl Kill {
         }
         Ok(code)
     }
+}
+
+fn services_of(containers: &[&ContainerView]) -> BTreeSet<String> {
+    containers.iter().map(|container| container.instance.service.clone()).collect()
+}
+
+/// Returns when the hosts have the order to stop these containers, so that they don't start them again.
+async fn order_stop(
+    named: &Named,
+    containers: &[&ContainerView],
+    invocation: &Invocation,
+) -> Result<()> {
+    let stop = Change::Stop(services_of(containers));
+    named.fleet.change(&named.view.name, &stop, invocation.manner(Some(0))).await?;
+    named.wait_for_reports(containers, |_, now| !now.instance.wanted.is_active()).await
 }
 
 impl Pause {

@@ -218,13 +218,23 @@ pub trait Runtime: Send + Sync + 'static {
         template: &Template,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// Stops a container within its grace period, or within `timeout` seconds. One that doesn't run or
-    /// is gone is no error.
+    /// Runs a container's `pre_stop` to its end, and stops it within its grace period, or within `timeout` seconds. One
+    /// that doesn't run or is gone is no error.
     fn stop(
         &self,
         id: &str,
         timeout: Option<u32>,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// The same, but `pre_stop` gets only one grace period, so that the container ends within
+    /// [`fleet_types::Spec::stop_seconds`]. With `has_begun`, another call is stopping it, and runs that hook.
+    fn stop_in_time(
+        &self,
+        id: &str,
+        _has_begun: bool,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        self.stop(id, None)
+    }
 
     /// Removes a stopped container, its secrets, and the travelling files that nothing has changed or
     /// still uses. Its anonymous volumes are deleted only `with_volumes`. One that is gone is no error.

@@ -10,7 +10,7 @@ use base::time;
 use engines::Engines;
 use engines::volumes::{Installation, Remote, Request, VolumeError};
 use fleet_types::volumes::{Kind, Step, Transfer, Update, incoming_for, old_name};
-use fleet_types::{Standing, State};
+use fleet_types::{Service, Standing, State};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use planner::transfers::{Facts, advance, has_arrived};
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// How long a command may be silent. This covers several renewals, and an election.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long the users may take to stop, besides their grace period for requests and that for their end.
+/// How long the users may take to stop, besides [`Service::longest_stop`].
 const STOPPING_MAX: Duration = Duration::from_mins(2);
 /// How long a host may take to list a volume that it has got.
 const LISTING_MAX: Duration = Duration::from_mins(1);
@@ -92,9 +92,12 @@ impl Lead {
         for transfer @ Transfer { id, renewals, step, .. } in state.transfers.open() {
             if *step == Step::Stopping {
                 let waited = self.stopping.entry(*id).or_insert_with(time::now).elapsed();
-                let grace = users(state, transfer).iter().map(|service| service.stop_seconds).max();
-                let grace = Duration::from_secs(grace.unwrap_or(0).into());
-                facts.late.extend((waited > 2 * grace + STOPPING_MAX).then_some(id));
+                let services = users(state, transfer).into_iter().filter_map(|user| {
+                    state.projects.get(user.project)?.services.get(user.service)
+                });
+                let longest =
+                    Duration::from_secs(services.map(Service::longest_stop).max().unwrap_or(0));
+                facts.late.extend((waited > longest + STOPPING_MAX).then_some(id));
             }
             let heard = self.heard.entry(*id).or_insert((*renewals, time::now()));
             if heard.0 != *renewals {

@@ -254,10 +254,12 @@ impl<R: Runtime> Reconciler<R> {
             found.iter().filter(|(name, _)| !assignment.instances.contains_key(**name))
         {
             let key = Key::new(project, name);
-            if let Some(step) =
-                next_step(None, containers, Notes::default()).filter(|_| self.work.is_free(&key, 0))
-            {
-                self.work.start(key, step, StepInput::default());
+            let Some(step) = next_step(None, containers, Notes::default()) else { continue };
+            // The leader has given this container up, and its replacement may run already.
+            if self.work.is_free(&key, 0) {
+                self.work.start(key, step, StepInput { is_urgent: true, ..StepInput::default() });
+            } else {
+                self.work.leave_post_start(&key);
             }
         }
         // After a boot, the Engine may run a container that the leader has given up. Its data may have another user by now.
@@ -401,6 +403,9 @@ impl<R: Runtime> Reconciler<R> {
             }
             return report;
         };
+        if report.phase == Phase::Running && matches!(step, Step::Stop(_) | Step::Create { .. }) {
+            self.work.leave_post_start(&key);
+        }
         report.error = self.work.error(&key);
         if self.work.take_missing_image(&key) {
             self.templates.forget(&key.project, instance);
@@ -435,14 +440,23 @@ impl<R: Runtime> Reconciler<R> {
         }
         if is_free && step != Step::Wait && !(is_start && is_held) {
             let runs_pre_start = own.is_some_and(|container| needs_pre_start(instance, container));
+            let timeout = instance.options.timeout;
+            let is_urgent = is_healed(instance, containers);
             self.work.start(
                 key,
                 step,
-                StepInput { with: template, timeout: instance.options.timeout, runs_pre_start },
+                StepInput { with: template, timeout, is_urgent, runs_pre_start },
             );
         }
         report
     }
+}
+
+/// Whether an order replaces an unhealthy container, in which a hook may well hang.
+fn is_healed(instance: &Instance, containers: &[&Container]) -> bool {
+    instance.wanted == Wanted::Run
+        && instance.history.healing.is_some_and(|healing| healing.count > 0)
+        && containers.iter().any(|container| container.incarnation != instance.incarnation)
 }
 
 async fn gates_changed(gates: Option<&mut watch::Receiver<Gates>>) {

@@ -65,6 +65,12 @@ struct Memory {
     error: Option<RuntimeError>,
     retry_at: Option<Instant>,
     was_fenced: bool,
+    /// Whether a stop for lack of a lease is under way. It may run beside another call.
+    is_fencing: bool,
+    /// The container that the call which is under way stops.
+    stopping: Option<String>,
+    /// Dropping this ends the wait for `post_start`.
+    post_start: Option<oneshot::Sender<()>>,
     /// The container that this order has stopped, until a start is tried.
     stopped: Option<String>,
     /// Why `pre_stop` has failed during this order.
@@ -88,13 +94,20 @@ pub(super) struct StepInput {
     pub with: Option<(Instance, Arc<Template>)>,
     /// For a stop.
     pub timeout: Option<u32>,
+    /// For a stop: whether no user has ordered it, and it can't wait for a `pre_stop` that hangs.
+    pub is_urgent: bool,
     /// For a start.
     pub runs_pre_start: bool,
 }
 
 enum Done {
     Step(Step),
-    StoppedAfterFailedHook { id: String, why: String },
+    StoppedAfterFailedHook {
+        id: String,
+        why: String,
+    },
+    /// The stop of a singleton has ended, with or without success.
+    Fenced(Result<(), RuntimeError>),
     TookOver(Vec<Container>),
     Deleted(BTreeSet<String>),
 }
@@ -134,12 +147,14 @@ impl<R: Runtime> Work<R> {
             memory.has_passed_pre_start = Arc::default();
         }
         let has_given_up = matches!(memory.error, Some(RuntimeError::PreStart(_)));
-        !memory.is_busy && !has_given_up && memory.retry_at.is_none_or(|at| at <= time::now())
+        !memory.has_call() && !has_given_up && memory.retry_at.is_none_or(|at| at <= time::now())
     }
 
     /// Whether a step of the order is under way.
     pub(super) fn is_busy(&self, key: &Key) -> bool {
-        self.memory.get(key).is_some_and(|memory| memory.is_busy && !memory.is_aside)
+        self.memory
+            .get(key)
+            .is_some_and(|memory| memory.is_busy && !memory.is_aside || memory.is_fencing)
     }
 
     pub(super) fn is_starting(&self, key: &Key) -> bool {
@@ -246,7 +261,7 @@ impl<R: Runtime> Work<R> {
 
     /// Whether any call for a project is under way.
     pub(super) fn has_calls(&self, project: &str) -> bool {
-        self.memory.range(Key::all_of(project)).any(|(_, memory)| memory.is_busy)
+        self.memory.range(Key::all_of(project)).any(|(_, memory)| memory.has_call())
     }
 
     /// When the next pause in a project ends, or a revived singleton counts as recovered.
@@ -259,29 +274,47 @@ impl<R: Runtime> Work<R> {
 
     /// Forgets the keys of a project that [`Self::is_free`] was not asked for since the last call.
     pub(super) fn forget_unseen(&mut self, project: &str) {
-        let is_unseen =
-            |_: &Key, memory: &mut Memory| !std::mem::take(&mut memory.is_seen) && !memory.is_busy;
+        let is_unseen = |_: &Key, memory: &mut Memory| {
+            !std::mem::take(&mut memory.is_seen) && !memory.has_call()
+        };
         self.memory.extract_if(Key::all_of(project), is_unseen).for_each(drop);
     }
 
-    /// Stops a singleton, and remembers to start it when the host has a lease again.
+    /// Stops a singleton, and remembers to start it when the host has a lease again. This doesn't wait for a call that is
+    /// under way, because a hook or a long `--timeout` may outlast the time after which the leader starts a replacement.
     pub(super) fn fence(&mut self, container: &Container) {
         let key = Key::new(&container.project, &container.instance);
         let memory = self.memory.entry(key.clone()).or_default();
-        if !memory.is_busy {
-            tracing::warn!(
-                key.name,
-                "stopping a singleton, because no server renews this host's lease"
-            );
-            memory.was_fenced = true;
-            self.start(key, Step::Stop(container.report.id.clone()), StepInput::default());
+        if memory.is_fencing {
+            return;
+        }
+
+        tracing::warn!(
+            key.name,
+            "stopping a singleton, because no server renews this host's lease"
+        );
+        (memory.was_fenced, memory.is_fencing) = (true, true);
+        let id = container.report.id.clone();
+        let has_begun = memory.is_busy && memory.stopping.as_ref() == Some(&id);
+        let runtime = Arc::clone(&self.runtime);
+        self.tasks.spawn(async move {
+            (key, Ok(Done::Fenced(runtime.stop_in_time(&id, has_begun).await)))
+        });
+    }
+
+    /// Stops waiting for the `post_start` of an earlier order, which would hold up the end of its container.
+    pub(super) fn leave_post_start(&mut self, key: &Key) {
+        if let Some(memory) = self.memory.get_mut(key)
+            && memory.pre_start.is_none()
+        {
+            memory.post_start = None;
         }
     }
 
     /// Begins a step that no order needs yet, unless the last such step had the same `subject`.
     pub(super) fn try_once(&mut self, key: Key, subject: &str, step: Step, input: StepInput) {
         let memory = self.memory.entry(key.clone()).or_default();
-        if !memory.is_busy && memory.tried != subject {
+        if !memory.has_call() && memory.tried != subject {
             (memory.is_aside, memory.tried) = (true, subject.to_owned());
             self.start(key, step, input);
         }
@@ -289,13 +322,16 @@ impl<R: Runtime> Work<R> {
 
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, input: StepInput) {
-        let StepInput { with, timeout, runs_pre_start } = input;
+        let StepInput { with, timeout, is_urgent, runs_pre_start } = input;
         let (runtime, calls, names) =
             (Arc::clone(&self.runtime), Arc::clone(&self.calls), key.clone());
         let (sender, superseded) = oneshot::channel();
+        let (post_start, is_left) = oneshot::channel();
         let memory = self.memory.entry(key.clone()).or_default();
         memory.is_starting = matches!(step, Step::Start(_));
         memory.pre_start = Some(sender);
+        memory.post_start = Some(post_start);
+        memory.stopping = if let Step::Stop(id) = &step { Some(id.clone()) } else { None };
         let has_passed = Arc::clone(&memory.has_passed_pre_start);
         self.spawn(key, async move {
             // These steps may take long, so they hold no permit.
@@ -305,8 +341,11 @@ impl<R: Runtime> Work<R> {
                 return Ok(Done::Step(Step::Wait));
             }
 
-            // A singleton must not wait, because its lease may end meanwhile.
-            let waits = with.as_ref().is_some_and(|(instance, _)| !instance.spec.is_singleton);
+            // A singleton must not wait, because its lease may end meanwhile. `post_start` would keep its permit too long.
+            let waits = with.as_ref().is_some_and(|(instance, template)| {
+                let has_hook = matches!(step, Step::Start(_)) && !template.post_start.is_empty();
+                !instance.spec.is_singleton && !has_hook
+            });
             let _permit = if waits { calls.acquire().await.ok() } else { None };
             match (&step, &with) {
                 (Step::Create { predecessor }, Some((instance, template))) => {
@@ -325,10 +364,14 @@ impl<R: Runtime> Work<R> {
                     runtime.create(creation).await?;
                 }
                 (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
-                    runtime.start(id, template).await?;
+                    tokio::select! {
+                        biased;
+                        started = runtime.start(id, template) => started?,
+                        _ = is_left, if !template.post_start.is_empty() => {}
+                    }
                 }
                 (Step::Rename(id), _) => runtime.rename(id, &names.name).await?,
-                (Step::Stop(id), _) => match runtime.stop(id, timeout).await {
+                (Step::Stop(id), _) => match stop(&*runtime, id, timeout, is_urgent).await {
                     Err(error @ RuntimeError::PreStop(_)) => {
                         return Ok(Done::StoppedAfterFailedHook {
                             id: id.clone(),
@@ -400,6 +443,15 @@ impl<R: Runtime> Work<R> {
     }
 }
 
+async fn stop(
+    runtime: &impl Runtime,
+    id: &str,
+    timeout: Option<u32>,
+    is_urgent: bool,
+) -> Result<(), RuntimeError> {
+    if is_urgent { runtime.stop_in_time(id, false).await } else { runtime.stop(id, timeout).await }
+}
+
 /// Runs the steps of `pre_start`. Returns false if another order has come first.
 async fn pre_start(
     runtime: &impl Runtime,
@@ -422,7 +474,15 @@ async fn pre_start(
 }
 
 impl Memory {
+    fn has_call(&self) -> bool {
+        self.is_busy || self.is_fencing
+    }
+
     fn take_in(&mut self, key: &Key, result: Result<Done, RuntimeError>) {
+        if let Ok(Done::Fenced(stopped)) = result {
+            return self.take_in_fence(key, stopped);
+        }
+
         self.is_busy = false;
         if std::mem::take(&mut self.is_aside) {
             return;
@@ -439,21 +499,7 @@ impl Memory {
                 self.retry_at = Some(time::now() + pause(FAILURES_TO_REPORT));
                 return;
             }
-            Err(error) => {
-                self.failures = self.failures.saturating_add(1);
-                if self.failures == FAILURES_TO_REPORT {
-                    let error = fleet_types::redact::cause(&error.to_string());
-                    tracing::warn!(
-                        key.project,
-                        key.name,
-                        error,
-                        "the Docker Engine keeps refusing"
-                    );
-                }
-                (self.error, self.retry_at) =
-                    (Some(error), Some(time::now() + pause(self.failures)));
-                return;
-            }
+            Err(error) => return self.note_failure(key, error),
             Ok(Done::Step(Step::Start(_))) => self.was_fenced = false,
             Ok(Done::Step(Step::Revive(_))) => {
                 let recent =
@@ -467,10 +513,106 @@ impl Memory {
                 self.stopped = Some(id);
                 self.failed_hook = Some(why);
             }
-            Ok(Done::Step(_)) => {}
+            Ok(Done::Step(_) | Done::Fenced(_)) => {}
             Ok(Done::TookOver(containers)) => self.foreign = Some(containers),
             Ok(Done::Deleted(names)) => self.deleted_volumes = names,
         }
         (self.failures, self.error) = (0, None);
+    }
+
+    fn take_in_fence(&mut self, key: &Key, stopped: Result<(), RuntimeError>) {
+        // A start that has ended meanwhile has cleared the mark.
+        (self.is_fencing, self.was_fenced) = (false, true);
+        match stopped {
+            Ok(()) => {}
+            Err(error @ RuntimeError::PreStop(_)) => self.failed_hook = Some(text(&error)),
+            Err(error) => self.note_failure(key, error),
+        }
+    }
+
+    fn note_failure(&mut self, key: &Key, error: RuntimeError) {
+        self.failures = self.failures.saturating_add(1);
+        if self.failures == FAILURES_TO_REPORT {
+            let error = fleet_types::redact::cause(&error.to_string());
+            tracing::warn!(key.project, key.name, error, "the Docker Engine keeps refusing");
+        }
+        (self.error, self.retry_at) = (Some(error), Some(time::now() + pause(self.failures)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::Phase;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::simulated::{Engine, Program};
+
+    const HOOK_TIME: Duration = Duration::from_mins(10);
+    const MOMENT: Duration = Duration::from_secs(1);
+
+    /// Returns the work for a singleton whose `post_start` has begun in order 1.
+    async fn starting() -> (Work<Engine>, Key) {
+        let engine = Engine::new("h1", Duration::ZERO).with_hooks(HOOK_TIME);
+        let mut template = Program::default().definition().template;
+        template.post_start.push(serde_json::Map::new());
+        engine.pull(&template, None).await.unwrap();
+        let mut instance = Instance::default();
+        instance.spec.is_singleton = true;
+        let with = Some((instance, Arc::new(template)));
+
+        let mut work = Work::new(Arc::new(engine));
+        let key = Key::new("shop", "db");
+        assert!(work.is_free(&key, 1));
+        let input = StepInput { with: with.clone(), ..StepInput::default() };
+        work.start(key.clone(), Step::Create { predecessor: None }, input);
+        let id = after(&mut work, MOMENT).await.report.id;
+        work.start(key.clone(), Step::Start(id), StepInput { with, ..StepInput::default() });
+        (work, key)
+    }
+
+    async fn after(work: &mut Work<Engine>, time: Duration) -> Container {
+        sleep(time).await;
+        work.collect();
+        work.runtime.containers().await.unwrap()["shop"][0].clone()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_singleton_is_fenced_during_its_post_start() {
+        let (mut work, _) = starting().await;
+        let container = after(&mut work, MOMENT).await;
+        work.fence(&container);
+        assert_eq!(after(&mut work, MOMENT).await.report.phase, Phase::Exited);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_singleton_is_fenced_during_its_pre_stop() {
+        let (mut work, key) = starting().await;
+        let id = after(&mut work, HOOK_TIME + MOMENT).await.report.id;
+        work.start(key, Step::Stop(id), StepInput { timeout: Some(0), ..StepInput::default() });
+        let container = after(&mut work, HOOK_TIME / 2).await;
+        assert_eq!(container.report.phase, Phase::Running);
+
+        work.fence(&container);
+        assert_eq!(after(&mut work, MOMENT).await.report.phase, Phase::Exited);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_urgent_stop_does_not_wait_for_pre_stop() {
+        let (mut work, key) = starting().await;
+        let id = after(&mut work, HOOK_TIME + MOMENT).await.report.id;
+        work.start(key, Step::Stop(id), StepInput { is_urgent: true, ..StepInput::default() });
+        assert_eq!(after(&mut work, MOMENT).await.report.phase, Phase::Exited);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_later_order_ends_the_wait_for_post_start() {
+        let (mut work, key) = starting().await;
+        for (order, expected) in [(1, false), (2, true)] {
+            assert!(!work.is_free(&key, order));
+            work.leave_post_start(&key);
+            after(&mut work, MOMENT).await;
+            assert_eq!(work.is_free(&key, order), expected);
+        }
     }
 }

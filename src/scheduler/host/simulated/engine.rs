@@ -25,6 +25,8 @@ pub struct Engine {
     machine: Arc<Mutex<Machine>>,
     changes: Arc<Notify>,
     latency: Duration,
+    /// How long each `post_start` and `pre_stop` takes.
+    hook_time: Duration,
     created: Instant,
 }
 
@@ -32,7 +34,25 @@ impl Engine {
     /// An engine without images, containers or volumes. Each call that changes something takes `latency`.
     pub fn new(host: &str, latency: Duration) -> Self {
         let machine = Arc::new(Mutex::new(Machine::new(host)));
-        Self { machine, changes: Arc::default(), latency, created: time::now() }
+        Self {
+            machine,
+            changes: Arc::default(),
+            latency,
+            hook_time: Duration::ZERO,
+            created: time::now(),
+        }
+    }
+
+    /// The same engine, on which each container has hooks that take this long.
+    #[must_use]
+    pub fn with_hooks(self, hook_time: Duration) -> Self {
+        Self { hook_time, ..self }
+    }
+
+    async fn run_hook(&self) {
+        if !self.hook_time.is_zero() {
+            sleep(self.hook_time).await;
+        }
     }
 
     /// All runs so far, in the order of their starts.
@@ -196,12 +216,19 @@ impl Runtime for Engine {
     }
 
     async fn start(&self, id: &str, _: &Template) -> Result<()> {
-        self.call(|machine, now| machine.start(id, now)).await
+        self.call(|machine, now| machine.start(id, now)).await?;
+        self.run_hook().await;
+        Ok(())
     }
 
     async fn stop(&self, id: &str, timeout: Option<u32>) -> Result<()> {
+        self.run_hook().await;
         sleep_until(self.call(|machine, now| Ok(machine.stop(id, timeout, now))).await?).await;
         self.read(|_| ())
+    }
+
+    async fn stop_in_time(&self, id: &str, _: bool) -> Result<()> {
+        self.clone().with_hooks(Duration::ZERO).stop(id, None).await
     }
 
     /// An anonymous volume can't be reached without its container, so it makes no difference whether it stays.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use fleet_types::api::Action;
 use fleet_types::standby::{Condition, ConversionStep, Standby, condition};
-use fleet_types::{Goal, Standing, State, Wanted};
+use fleet_types::{Goal, Service, Standing, State, Wanted};
 
 use super::draft::Draft;
 use super::fit::{Loads, has_room, suits};
@@ -18,7 +18,7 @@ use super::volumes::vacate;
 use crate::mounts::needs_home;
 use crate::reasons::{Awaited, Cause};
 
-/// How long the services may take to stop, in seconds, besides their grace period for requests and that for their end.
+/// How long the services may take to stop, in seconds, besides [`Service::longest_stop`].
 const STOPPING_MAX: u64 = 120;
 
 /// Stops the containers of a service, or keeps them as they are. Returns whether that is all that happens to the service.
@@ -195,8 +195,7 @@ pub(crate) fn have_users_stopped(
 /// After how many seconds a stop of a project's services is given up.
 pub(crate) fn stopping_time(state: &State, project: &str) -> u64 {
     let services = state.projects.get(project).into_iter().flat_map(|own| own.services.values());
-    let grace = services.map(|service| u64::from(service.stop_seconds)).max().unwrap_or(0);
-    2 * grace + STOPPING_MAX
+    services.map(Service::longest_stop).max().unwrap_or(0) + STOPPING_MAX
 }
 
 /// A container with data that does one task, such as a migration. A planned move lets it finish.

@@ -244,6 +244,12 @@ impl Service {
             .is_some_and(|dependency| dependency.condition == Condition::Completed)
     }
 
+    /// How long an ordered stop may take, in seconds: for open requests, for `pre_stop`, and for the end of the process.
+    pub fn longest_stop(&self) -> u64 {
+        let hook = if self.has_pre_stop { crate::limits::HOOK_MAX.as_secs() } else { 0 };
+        2 * u64::from(self.stop_seconds) + hook
+    }
+
     /// Whether its file has `x-singleton: true`.
     pub fn is_declared_singleton(&self) -> bool {
         self.is_singleton && !self.is_singleton_implied
