@@ -176,11 +176,7 @@ impl Directory {
             return Err(refused(why));
         }
         let occupied = self.occupied(&new.host).await?;
-        let hosts = members.addresses.iter().map(|address| Taken {
-            subnet: (*address).into(),
-            by: "the address of a host".to_owned(),
-        });
-        let of_hosts: Vec<_> = hosts.chain(occupied.subnets).collect();
+        let of_hosts = [addresses_of_hosts(&members), occupied.subnets].concat();
         self.change(&[], |networks| {
             if !name.is_empty() && networks.iter().any(|network| network.name == *name) {
                 return Err(refused(format!("network {name} exists already")));
@@ -214,6 +210,34 @@ impl Directory {
             Ok(network)
         })
         .await
+    }
+
+    /// Checks that these networks can be created once those with their names are removed. It changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Those that [`Self::create_with`] has for addresses and options.
+    pub async fn check_replacements(&self, all: &[(NewNetwork, NetworkOptions)]) -> Result<()> {
+        let mut networks = self.networks().await?;
+        networks.retain(|network| all.iter().all(|(new, _)| new.name != network.name));
+
+        for (new, options) in all {
+            let routes = self.occupied(&new.host).await?.subnets;
+            let taken =
+                [subnets_of(&networks), addresses_of_hosts(&(self.members)()), routes].concat();
+            let mut network = NetworkRecord {
+                name: new.name.clone(),
+                number: *NUMBERS.end(),
+                subnet: subnets::choose(new.subnet, &taken).map_err(refused)?,
+                ipv6: new.ipv6.map(|prefix| check_ipv6(prefix, &networks)).transpose()?,
+                host: new.host.clone(),
+                later: Map::new(),
+            };
+            network.set_options(options);
+            self.check_record(&network, None)?;
+            networks.push(network);
+        }
+        Ok(())
     }
 
     /// Changes the record of one network, and returns it.
@@ -375,6 +399,11 @@ impl Directory {
     pub(super) async fn transact(&self, operations: Vec<Operation>) -> Result<bool> {
         Ok(self.client.transact(operations).await?.is_applied())
     }
+}
+
+fn addresses_of_hosts(members: &Members) -> Vec<Taken> {
+    let subnets = members.addresses.iter().map(|address| Ipv4Net::from(*address));
+    subnets.map(|subnet| Taken { subnet, by: "the address of a host".to_owned() }).collect()
 }
 
 fn subnets_of(networks: &[NetworkRecord]) -> Vec<Taken> {

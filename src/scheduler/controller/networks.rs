@@ -90,6 +90,14 @@ pub(crate) fn difference(project: &str, wanted: &Network, found: &NetworkRecord)
     })
 }
 
+/// Whether a network of the project has other addresses or another reach than its file, so that `up` replaces it.
+pub(crate) fn needs_renewal(project: &str, wanted: &Network, found: &NetworkRecord) -> bool {
+    let has_other_prefix = wanted.ipv6.is_some_and(|prefix| found.ipv6 != Some(prefix));
+    !wanted.is_external
+        && project_of(found).as_deref() == Some(project)
+        && (has_other_prefix || difference(project, wanted, found).is_some())
+}
+
 /// A warning if a network of the project has other settings than its file, with which containers still work.
 pub(crate) fn kept_settings(
     project: &str,

@@ -31,6 +31,7 @@ use planner::transfers::{add_other_projects, assume_converted, relocation};
 use planner::{check_feasible, dry_run, may_be_infeasible};
 
 use super::error::{AdminError, refuse};
+use super::renewed_networks::Renewed;
 use super::review::Command;
 use super::sender::Sender;
 use super::views;
@@ -308,9 +309,12 @@ impl Admin {
                 command.review_deployment(deployment, &changed, &mut accepted)?;
                 accepted.templates =
                     templates(&changed.project, |name, _| deployment.services.contains_key(name));
-                self.review_networks(&state, name, &mut changed.project, &mut accepted).await?;
+                let sent = (name, &**deployment);
+                let renewed =
+                    self.review_networks(&state, sent, &mut changed.project, &mut accepted).await?;
                 self.check_feasible((&state, &records), name, change, &changed.project).await?;
                 if !is_dry_run {
+                    Box::pin(self.remove_renewed(&state, name, &renewed)).await?;
                     self.create_networks(&state, deployment).await?;
                 }
             }
@@ -453,24 +457,29 @@ impl Admin {
     }
 
     /// Finds out which external networks are Portolan's. The answer names those that are new, or can't change.
+    /// Returns those that the deployment replaces.
     async fn review_networks(
         &self,
         state: &State,
-        name: &str,
+        (name, deployment): (&str, &Deployment),
         project: &mut Project,
         accepted: &mut Accepted,
-    ) -> Result<()> {
-        let Some(directory) = &self.networks else { return Ok(()) };
-        let existing = directory.networks().await?;
+    ) -> Result<Renewed> {
+        let Some(directory) = &self.networks else { return Ok(Renewed::new()) };
+        let mut existing = directory.networks().await?;
+        let renewed = Box::pin(self.renewed_networks(name, deployment, &existing)).await?;
+        existing.retain(|network| !renewed.contains_key(&network.name));
+
         project.local_networks.clear();
         for (network, wanted) in &project.networks {
             let found = existing.iter().find(|known| known.name == *network);
-            let is_used = project
-                .services
-                .values()
-                .any(|service| service.placement.external_networks.contains(network));
+            // The networks of services that are not selected are no reason to refuse.
+            let mut selected =
+                project.services.iter().filter(|(own, _)| deployment.services.contains_key(*own));
+            let is_used =
+                selected.any(|(_, service)| service.placement.external_networks.contains(network));
             match found {
-                Some(_) if wanted.is_external => {}
+                Some(_) if wanted.is_external || !deployment.networks.contains_key(network) => {}
                 Some(found) => {
                     networks::difference(name, wanted, found).map_or(Ok(()), refuse)?;
                     accepted.warnings.extend(networks::kept_settings(name, wanted, found));
@@ -494,7 +503,7 @@ impl Admin {
                 None => drop(project.local_networks.insert(network.clone())),
             }
         }
-        Ok(())
+        Ok(renewed)
     }
 
     /// Stores a record of a project that is not deployed. Returns whether the store was still as it was read.

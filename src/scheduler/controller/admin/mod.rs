@@ -5,6 +5,7 @@
 mod error;
 mod handle;
 mod memory;
+mod renewed_networks;
 mod review;
 mod risks;
 mod samples;
