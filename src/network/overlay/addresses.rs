@@ -73,8 +73,11 @@ impl Overlay {
             }
         }
         loop {
+            let avoided = self.proxied_addresses(network.number);
             let found = self.change(|state| {
-                let taken = take(state, network, family, fixed);
+                let chosen =
+                    fixed.or_else(|| free_address_besides(state, network, family, &avoided));
+                let taken = take(state, network, family, chosen);
                 if let Ok(Some(address)) = taken {
                     then(state, address);
                 }
@@ -306,6 +309,20 @@ fn take(
     };
     taken(state, number, family).extend(address);
     Ok(address)
+}
+
+/// A free address to which no proxy may still send the requests for another container. `None` if any free one has to do.
+fn free_address_besides(
+    state: &mut State,
+    network: &NetworkRecord,
+    family: Family,
+    avoided: &BTreeSet<Ipv4Addr>,
+) -> Option<Ipv4Addr> {
+    if avoided.is_empty() {
+        return None;
+    }
+    let excluded = &*taken(state, network.number, family) | avoided;
+    free_address(state, network, family, &excluded)
 }
 
 /// An address of this host for a container that chooses none.

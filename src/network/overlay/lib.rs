@@ -49,7 +49,7 @@ mod traffic;
 
 pub use admission::Standing;
 pub use balance::{Bindings, CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
-pub use balance::{CopyRole, LocalRole, NextTerm, replicas_id};
+pub use balance::{CopyRole, LocalRole, NextTerm, ProxiedReplica, replicas_id};
 pub use balance::{WantedService, WantedServices, service_id, split_service_id};
 pub use check::{CheckReport, CheckedHost, HostReport, Problem, answer_checks};
 pub use defaults::HOST_BINDING;

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::choose::View;
 use super::forward::PortView;
+use super::proxied::ProxiedAddresses;
 use super::records::{Bindings, COPIES, CopyRecord, CopyRole, CopyState, OFFERS, OfferRecord};
 use super::roles::LocalRole;
 use crate::check::Problem;
@@ -61,6 +62,7 @@ pub(crate) struct Balancing {
     /// Since when each of these networks is followed.
     pub(super) followed: Mutex<BTreeMap<u32, Instant>>,
     pub(super) ports: watch::Sender<PortView>,
+    pub(super) proxied: watch::Sender<ProxiedAddresses>,
     /// What the firewall of this host does to its published ports.
     pub(crate) firewall_problems: Mutex<Vec<Problem>>,
 }

@@ -18,9 +18,10 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::choose::{Candidate, View, choose};
+use super::proxied::ProxiedAddresses;
 use super::records::{COPIES, CopyRecord, SERVICES, ServiceRecord};
 use crate::host::Overlay;
-use crate::kernel::{Balancer, Services};
+use crate::kernel::{Balancer, Redirects, Services};
 use crate::names::{ANSWER_MAX, OUTAGE_WAIT_MAX, host_in};
 
 /// How often the kernel is compared with what it should have.
@@ -48,6 +49,7 @@ struct Follower {
     own: watch::Receiver<Own>,
     silent: watch::Receiver<BTreeSet<String>>,
     unattended: watch::Receiver<BTreeSet<String>>,
+    proxied: watch::Receiver<ProxiedAddresses>,
     balancer: Option<Balancer>,
     compare_at: Instant,
     last_problem: LastProblem,
@@ -156,6 +158,7 @@ impl Follower {
             copies: directory.collection(&format!("{COPIES}{number}/")).watch(),
             silent: overlay.inner.balancing.silent.subscribe(),
             unattended: overlay.inner.balancing.unattended.subscribe(),
+            proxied: overlay.inner.balancing.proxied.subscribe(),
             overlay,
             number,
             own,
@@ -170,6 +173,8 @@ impl Follower {
         let mut failures = 0;
         loop {
             let (table, mut view) = self.choose();
+            self.proxied.mark_unchanged();
+            let redirects = self.overlay.redirects(self.number, &view);
             let has_services = !table.is_empty();
             let outcome = if has_services { self.write(table).await } else { Ok(()) };
             failures = if outcome.is_ok() { 0 } else { failures + 1 };
@@ -181,6 +186,9 @@ impl Follower {
                     self.show(view);
                 }
                 Err(error) => tracing::debug!(%error, "cannot balance; trying again"),
+            }
+            if let Err(error) = self.redirect(redirects).await {
+                self.warn(&error, "a proxy's connections may lead to replicas that can't answer");
             }
             if let Err(error) = self.tidy(has_services).await {
                 self.warn(
@@ -198,6 +206,7 @@ impl Follower {
                 Ok(()) = self.own.changed() => {}
                 Ok(()) = self.silent.changed() => {}
                 Ok(()) = self.unattended.changed() => {}
+                Ok(()) = self.proxied.changed() => {}
                 () = sleep_until(wake_at) => {}
             }
         }
@@ -243,6 +252,12 @@ impl Follower {
         balancer.keep(table).await?;
         self.balancer = Some(balancer);
         Ok(())
+    }
+
+    /// The redirects also change with time. Each comparison comes by here, which is soon enough for their end.
+    async fn redirect(&mut self, redirects: Redirects) -> io::Result<()> {
+        let Some(balancer) = &mut self.balancer else { return Ok(()) };
+        balancer.redirect(redirects).await
     }
 
     /// Does what names need not wait for.

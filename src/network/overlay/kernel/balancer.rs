@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base::netlink::{Connection, Subsystem};
 use base::netns::Namespace;
-use base::nftables::{Flow, forget_flows, generation};
+use base::nftables::{Edit, Flow, forget_flows, generation};
 use parking_lot::Mutex;
 use rtnetlink::packet_route::route::{
     RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType,
@@ -23,6 +23,7 @@ use super::balancer_table::{Services, edit};
 use super::entries::{destination, has_ipv6, route_to};
 use super::netlink::{Change, Netlink};
 use super::networks::Kernel;
+use super::redirects::Redirects;
 use super::reset::{Prompter, cut};
 use super::settings::Settings;
 
@@ -37,12 +38,14 @@ const TCP: u8 = 6;
 #[derive(Debug)]
 pub(crate) struct Balancer {
     namespace: Namespace,
-    routes: Netlink,
+    pub(super) routes: Netlink,
     netfilter: Arc<Mutex<Connection>>,
     /// What the kernel has, and its count of transactions then. `None` if that is not known.
     present: Option<(Arc<Services>, u32)>,
     /// The services whose flows may lead to copies that they have no longer.
     unsettled: BTreeSet<IpAddr>,
+    /// The redirects that the kernel has. `None` if that is not known.
+    pub(super) redirects: Option<Redirects>,
 }
 
 impl Kernel {
@@ -59,7 +62,14 @@ impl Kernel {
         let routes = Netlink::open(&namespace).await?;
         let netfilter = namespace.run(|| Connection::open(Subsystem::Netfilter)).await?;
         let netfilter = Arc::new(Mutex::new(netfilter));
-        Ok(Balancer { namespace, routes, netfilter, present: None, unsettled: BTreeSet::new() })
+        Ok(Balancer {
+            namespace,
+            routes,
+            netfilter,
+            present: None,
+            unsettled: BTreeSet::new(),
+            redirects: None,
+        })
     }
 }
 
@@ -74,14 +84,7 @@ impl Balancer {
         }
         let (present, wanted) = (self.present.take(), Arc::new(wanted));
         let (present, last) = present.unzip();
-        let changes = edit(present.as_deref(), &wanted);
-        let (before, after) = self
-            .with_netfilter(|kernel| {
-                let before = generation(kernel)?;
-                changes.commit(kernel)?;
-                Ok((before, generation(kernel)?))
-            })
-            .await?;
+        let (before, after) = self.commit(edit(present.as_deref(), &wanted)).await?;
         if last.is_some_and(|last| last != before) {
             return Err(io::Error::other("another program has changed the rules"));
         }
@@ -90,7 +93,7 @@ impl Balancer {
         }
         let routes = match &present {
             Some(present) => present.keys().copied().collect(),
-            None => self.read_routes().await?,
+            None => self.read_routes(PROTOCOL).await?,
         };
         self.change_routes(&routes, &wanted.keys().copied().collect()).await?;
         self.unsettled.extend(wanted.iter().filter_map(|(address, now)| {
@@ -154,9 +157,31 @@ impl Balancer {
     pub(crate) async fn compare(&mut self) -> io::Result<()> {
         let Some((services, last)) = self.present.take() else { return Ok(()) };
         let is_same = self.with_netfilter(generation).await? == last
-            && self.read_routes().await?.iter().eq(services.keys());
+            && self.read_routes(PROTOCOL).await?.iter().eq(services.keys());
         self.present = is_same.then_some((services, last));
+        if !is_same {
+            self.redirects = None;
+        }
         Ok(())
+    }
+
+    /// Changes another table of the namespace, so that this doesn't count as the change of another program.
+    pub(super) async fn commit_other_table(&mut self, changes: Edit) -> io::Result<()> {
+        let (before, after) = self.commit(changes).await?;
+        if let Some((_, last)) = self.present.as_mut().filter(|(_, last)| *last == before) {
+            *last = after;
+        }
+        Ok(())
+    }
+
+    /// Returns the kernel's count of transactions before and after this one.
+    async fn commit(&self, changes: Edit) -> io::Result<(u32, u32)> {
+        self.with_netfilter(|kernel| {
+            let before = generation(kernel)?;
+            changes.commit(kernel)?;
+            Ok((before, generation(kernel)?))
+        })
+        .await
     }
 
     async fn with_netfilter<T: Send + 'static>(
@@ -167,7 +192,11 @@ impl Balancer {
         spawn_blocking(move || work(&mut netfilter.lock())).await?
     }
 
-    async fn read_routes(&mut self) -> io::Result<BTreeSet<IpAddr>> {
+    /// The addresses of the routes with this mark.
+    pub(super) async fn read_routes(
+        &mut self,
+        protocol: RouteProtocol,
+    ) -> io::Result<BTreeSet<IpAddr>> {
         let mut found = BTreeSet::new();
         let ipv6 = has_ipv6().then_some(AddressFamily::Inet6);
         for family in [AddressFamily::Inet].into_iter().chain(ipv6) {
@@ -175,7 +204,7 @@ impl Balancer {
             request.header.address_family = family;
             let routes = self.routes.dump(RouteNetlinkMessage::GetRoute(request)).await?;
             found.extend(routes.iter().filter_map(|route| match route {
-                RouteNetlinkMessage::NewRoute(it) if it.header.protocol == PROTOCOL => {
+                RouteNetlinkMessage::NewRoute(it) if it.header.protocol == protocol => {
                     destination(it).map(|block| block.addr())
                 }
                 _ => None,
@@ -189,16 +218,16 @@ impl Balancer {
         present: &BTreeSet<IpAddr>,
         wanted: &BTreeSet<IpAddr>,
     ) -> io::Result<()> {
-        let missing = wanted.difference(present).copied().map(route);
+        let missing = wanted.difference(present).copied().map(local_route);
         self.routes
             .change(Change::Put, missing.map(RouteNetlinkMessage::NewRoute).collect())
             .await?;
-        let old = present.difference(wanted).copied().map(route);
+        let old = present.difference(wanted).copied().map(local_route);
         self.routes.change(Change::Remove, old.map(RouteNetlinkMessage::DelRoute).collect()).await
     }
 }
 
-fn route(address: IpAddr) -> RouteMessage {
+pub(super) fn local_route(address: IpAddr) -> RouteMessage {
     let mut message = route_to(address.into());
     let header = &mut message.header;
     (header.table, header.protocol) = (LOCAL_TABLE, PROTOCOL);

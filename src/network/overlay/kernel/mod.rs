@@ -24,7 +24,8 @@
 //! and changes the difference. Start reading there. [`Kernel::update`] is its shortcut for changes on
 //! other hosts. `filter` keeps the packets of strangers out of the tunnel. `balancer` leads the addresses of
 //! services to their copies, and `ports` leads ports of this host to other hosts. `encryption` leads both kinds of
-//! traffic through WireGuard. `reset` ends the connections to a former primary.
+//! traffic through WireGuard. `reset` ends the connections to a former primary. `redirects` leads those to one container
+//! to another one.
 
 mod attach;
 mod balancer;
@@ -46,6 +47,7 @@ mod placeholders;
 mod ports;
 #[cfg(test)]
 mod ports_tests;
+mod redirects;
 mod remove;
 mod repair;
 mod reset;
@@ -68,6 +70,7 @@ pub use links::VXLAN_PORT;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
 pub(super) use ports::{Entrances, Forwarder, Forwards, Primaries, PrimaryAt, Sharing};
 pub use ports::{HostPort, Transport};
+pub(super) use redirects::{Redirect, Redirects};
 pub use remove::remove_networks;
 pub(super) use resize::ContainerEnd;
 pub(super) use wanted::HostChange;

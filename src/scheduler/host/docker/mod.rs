@@ -5,6 +5,7 @@
 //! from the Engine's descriptions, and `inventory` and `usage` describe the host. `request` completes
 //! a template for one container, `create` sends it, and `deliver` and `files` write what travels with it.
 //! `serving` tells the balancer which containers are ready, and `leave` takes one out before it stops.
+//! `proxied` finds those behind a proxy that reads Docker's socket.
 //! `measure` takes samples, for which `cgroup` reads the containers' control groups. `logs` limits their logs.
 //! `save_log` keeps the end of one. `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
 //! `bindings` has the addresses of published ports. `store_ports` opens the port of `x-store`, and `dial` connects to a port.
@@ -28,6 +29,7 @@ mod logs;
 mod measure;
 mod observe;
 mod pre_start;
+mod proxied;
 mod replaced;
 mod request;
 mod role_probe;

@@ -11,10 +11,11 @@ use base::sockets::{tcp_clients, tcp_listeners};
 use base::time;
 use bollard::models::ContainerInspectResponse;
 use fleet_types::{Health, Phase, labels};
-use overlay::{CopyState, LocalCopy, service_id};
+use overlay::{CopyState, LocalCopy, ProxiedReplica, service_id};
 use tokio::time::Instant;
 
 use super::observe::{Observed, label};
+use super::proxied::proxied_ports;
 use super::runtime::Docker;
 use super::watch::Cache;
 
@@ -46,6 +47,8 @@ pub(super) struct Wiring {
     /// If its health check begins early: when the first one would have run. Until then it has to listen too,
     /// because a check such as `pgrep` passes too soon.
     early_until: Option<Duration>,
+    /// See [`proxied_ports`].
+    proxied_ports: Option<BTreeSet<u16>>,
 }
 
 impl Wiring {
@@ -86,6 +89,7 @@ impl Wiring {
             is_guest: mode == "host" || mode.starts_with("container:"),
             has_own_kernel: OWN_KERNELS.iter().any(|name| runtime.contains(name)),
             early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
+            proxied_ports: found.config.as_ref().and_then(proxied_ports),
         }
     }
 
@@ -177,6 +181,20 @@ impl Serving {
             _ => return None,
         })
     }
+
+    /// `None` unless the container runs behind a proxy that reads Docker's socket.
+    fn proxied(&self, observed: &Observed) -> Option<ProxiedReplica> {
+        let ports = observed.wiring.proxied_ports.clone()?;
+        let copy = observed.wiring.copy.as_ref()?;
+        let is_unavailable = match self.state(observed)? {
+            CopyState::Ready => false,
+            // A monitor or a user must be able to see what is wrong with an unhealthy one.
+            CopyState::Running => observed.container.report.health != Some(Health::Unhealthy),
+            CopyState::Leaving => true,
+        };
+        let service = copy.service.clone();
+        Some(ProxiedReplica { service, endpoints: copy.endpoints.clone(), ports, is_unavailable })
+    }
 }
 
 impl Docker {
@@ -233,6 +251,8 @@ impl Docker {
     /// Tells the balancer the state of all copies. The cache must have all containers.
     pub(super) fn announce(&self, cache: &Cache) {
         let Some(overlay) = &self.options.overlay else { return };
+        let proxied = cache.containers.values().filter_map(|own| cache.serving.proxied(own));
+        overlay.set_proxied(&proxied.collect::<Vec<_>>());
         overlay.set_roles(cache.roles.all());
         overlay.set_bindings(
             cache.containers.iter().map(|(id, observed)| (id.as_str(), &observed.wiring.bindings)),
