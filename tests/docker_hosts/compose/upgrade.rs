@@ -177,12 +177,13 @@ fn assert_newer_commands_wait(upgraded: &Host) {
     }
 }
 
-/// An earlier server would keep no standby, would give a shared volume two writers, and would drop `x-peers`.
+/// An earlier server would keep no standby, would give a shared volume two writers, and would drop the other keys.
 fn assert_newer_keys_wait(upgraded: &Host) {
     for (key, own, rest) in [
         ("x-standby", "", "x-standby: true, volumes: {data: {}}"),
         ("x-shared", "", "volumes: {data: {driver: nas, x-shared: true}}"),
         ("x-peers", "x-peers: false", "volumes: {data: {}}"),
+        ("x-publish: balanced", "ports: [\"81:80\"], x-publish: balanced", "volumes: {data: {}}"),
     ] {
         let service = format!("services: {{a: {{image: box:1, volumes: [data:/data], {own}}}}}");
         let up = format!("echo '{{{service}, {rest}}}' | portolan compose -p keys -f - up -d");
