@@ -42,7 +42,7 @@ pub(super) fn decide(host: &str, key: &str, wanted: Use) -> Result<(), Denied> {
         ("blob", Use::Read)
         | ("images", Use::Read | Use::List)
         | ("standby", Use::Read | Use::List | Use::Check) => true,
-        ("host" | "live" | "served", Use::Read | Use::Write) => name == host,
+        ("host" | "live" | "served", Use::Read | Use::Write) | ("live", Use::Check) => name == host,
         ("standby-report", _)
         | ("status", Use::Read | Use::List | Use::Write)
         | ("assign" | "call" | "entry", Use::Read | Use::List) => {
@@ -78,7 +78,7 @@ mod tests {
             ("call/h1/", "read list"),
             ("status/h1/shop", "read list write"),
             ("host/h1", "read write"),
-            ("live/h1", "read write"),
+            ("live/h1", "read write check"),
             ("blob/shop/0123", "read"),
             ("images/", "read list"),
             ("entry/h1/", "read list"),

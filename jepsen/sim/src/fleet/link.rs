@@ -9,6 +9,7 @@ use base::lifecycle::Tasks;
 use base::model::{Command, Consistency, Feature, Index, KvVerb, Query, Reply, TxnOp, Unavailable};
 use base::{codec, time};
 use client::{Backend, Client, Request, Response};
+use fleet_types::keys;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -57,6 +58,8 @@ pub(super) struct LinkState {
     server: Option<u64>,
     /// The index at which the owner last took over as the leader.
     fence: Option<Index>,
+    /// When the owner sent the newest of its reports that the store has applied.
+    report_sent: Option<Instant>,
 }
 
 /// Cheap to clone.
@@ -95,7 +98,7 @@ impl Link {
             };
             let answer = match delay {
                 Some(delay) => self.deliver_late(request, fence, delay).await,
-                None => self.deliver(request, fence).await,
+                None => self.deliver(request, fence, time::now()).await,
             };
             if !self.is_cut() {
                 return answer;
@@ -108,6 +111,7 @@ impl Link {
     async fn deliver_late(&self, request: Request, fence: Option<Index>, delay: Delay) -> Answer {
         let (link, at, (sender, answer)) =
             (self.clone(), time::now() + delay.by, oneshot::channel());
+        let sent = time::now();
         let last = self.store.record.lock().last_late_write.max(Some(at));
         self.store.record.lock().last_late_write = last;
         if delay.pauses {
@@ -115,14 +119,14 @@ impl Link {
         }
         self.store.tasks.spawn_until_shutdown(async move {
             sleep_until(at).await;
-            drop(sender.send(link.deliver(request, fence).await));
+            drop(sender.send(link.deliver(request, fence, sent).await));
         });
         let answer = timeout(PATIENCE, answer).await.ok().and_then(Result::ok);
         answer.unwrap_or_else(|| Err(Unavailable::Unknown("the write is late".to_owned())))
     }
 
     /// `fence` is that of the sender at the time of sending.
-    async fn deliver(&self, request: Request, fence: Option<Index>) -> Answer {
+    async fn deliver(&self, request: Request, fence: Option<Index>, sent: Instant) -> Answer {
         let mut servers = self.store.shared.running_servers();
         servers.retain(|(number, _)| self.own_server.is_none_or(|own| own == *number));
         let used = self.state.lock().server;
@@ -141,14 +145,38 @@ impl Link {
         };
         match (&request, &answer) {
             (Request::Write(command), Ok(Response::Written(written)))
-                if self.own_server.is_some() && matches!(written.reply, Reply::Txn(Ok(_))) =>
+                if matches!(written.reply, Reply::Txn(Ok(_))) =>
             {
-                self.note_applied(command, fence, written.index);
+                if self.own_server.is_some() {
+                    self.note_applied(command, fence, written.index);
+                } else {
+                    self.note_report(command, sent);
+                }
             }
             (_, Err(_)) => self.state.lock().server = None,
             _ => {}
         }
         answer
+    }
+
+    /// A report that arrives late must not replace a newer one. The leader would see a container that has ended run again.
+    fn note_report(&self, command: &[u8], sent: Instant) {
+        let Ok(Command::Txn(operations)) = codec::decode(command) else { return };
+        let prefix = keys::full(keys::STATUS);
+        let is_report = operations
+            .iter()
+            .any(|operation| matches!(operation, TxnOp::Kv(write) if write.key.contains(&prefix)));
+        if !is_report {
+            return;
+        }
+
+        let newest = self.state.lock().report_sent;
+        if newest > Some(sent) {
+            let violation = format!("a late report of {} has replaced a newer one", self.name);
+            self.store.record.lock().outdated_report.get_or_insert(violation);
+        } else {
+            self.state.lock().report_sent = Some(sent);
+        }
     }
 
     /// A server's scheduler sends two kinds of transactions: one takes the lock, and all others need it.

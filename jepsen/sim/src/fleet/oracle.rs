@@ -21,6 +21,7 @@ impl Oracle<'_> {
         let rules = [
             self.write_of_earlier_leader(),
             self.record.refused_plan.clone(),
+            self.record.outdated_report.clone(),
             self.run_away_from_home(),
             self.split_data(),
             self.copy_without_its_data(),

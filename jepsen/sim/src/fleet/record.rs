@@ -29,6 +29,8 @@ pub(super) struct Record {
     pub last_late_write: Option<Instant>,
     /// The first plan that the scheduler's own checker has refused.
     pub refused_plan: Option<String>,
+    /// The first report of a host that the store has applied after a newer one.
+    pub outdated_report: Option<String>,
     /// When the operator has named another home host, and that machine.
     pub new_home: Option<(Instant, String)>,
     /// The number of commands that were accepted.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
-use base::model::Unavailable;
+use base::model::{Feature, Unavailable};
 use base::telemetry::LastProblem;
 use base::time;
 use client::{
-    Batch, Client, Lease, LeaseError, LeaseOptions, Raw, Record as _, StoreError, Stored,
+    Batch, Client, Lease, LeaseError, LeaseOptions, Operation, Raw, Record as _, StoreError, Stored,
 };
 use fleet_types::limits::{LEASE_TTL, RETRY_PAUSE, SINGLETON_PATIENCE};
 use fleet_types::standby::Machine;
@@ -84,6 +84,8 @@ enum LinkError {
     Unavailable(#[from] Unavailable),
     #[error("the store has other records of this host than it has written")]
     Differs,
+    #[error("the record of this host's lease has a new version")]
+    Overtaken,
 }
 
 impl HostAgent {
@@ -222,11 +224,7 @@ impl HostAgent {
         // The new version voids each plan that counts on this host being gone. The assignments are read
         // after it, so they have all such plans that took effect.
         let record = store::records(client, keys::HOST).set(name, &host).with_new_version();
-        if !client
-            .transact([record, live.hold(name, &Raw::default(), lease.id())])
-            .await?
-            .is_applied()
-        {
+        if !client.transact([record, self.void_late_reports(&lease)]).await?.is_applied() {
             return Err(LinkError::Differs);
         }
         *has_lease = true;
@@ -245,6 +243,13 @@ impl HostAgent {
             never = standby.follow() => match never {},
             failed = self.keep_publishing(&lease, host, observed) => failed,
         }
+    }
+
+    /// Gives the record of the lease a new version. Each report requires the version that it has seen, so one that is still
+    /// on its way can't replace a later one. The leader would take that for a container that runs again.
+    fn void_late_reports(&self, lease: &Lease) -> Operation {
+        let live = store::records::<Raw>(&self.client, keys::LIVE);
+        live.hold(&self.name, &Raw::default(), lease.id()).with_new_version()
     }
 
     /// The reports in the store, unless they come from an earlier host with this name.
@@ -288,13 +293,24 @@ impl HostAgent {
         observed: watch::Receiver<Observed>,
     ) -> Result<Infallible, LinkError> {
         let mut written = Some(host);
+        let mut may_arrive_late = false;
         loop {
-            match self.publish(lease, written.take(), observed.clone()).await {
+            let attempt = async {
+                if may_arrive_late {
+                    // If the lease has ended, this is refused, and `publish` notices that.
+                    self.client.transact([self.void_late_reports(lease)]).await?;
+                    may_arrive_late = false;
+                }
+                self.publish(lease, written.take(), observed.clone()).await
+            };
+            match attempt.await {
                 Err(
                     LinkError::Unavailable(why) | LinkError::Store(StoreError::Unavailable(why)),
                 ) => {
+                    may_arrive_late |= matches!(why, Unavailable::Unknown(_));
                     tracing::debug!(%why, "cannot report to the scheduler; trying again");
                 }
+                Err(LinkError::Overtaken) => {}
                 failed => return failed,
             }
             sleep(RETRY_PAUSE + time::jitter(RETRY_PAUSE, 1, time::random())).await;
@@ -312,6 +328,10 @@ impl HostAgent {
         let (client, name) = (&self.client, &self.name);
         let hosts = store::records::<Host>(client, keys::HOST);
         let statuses = store::records_of::<Status>(client, keys::STATUS, name);
+        let live = store::records::<Raw>(client, keys::LIVE);
+        let held = live.get(name).await?.filter(|held| held.lease() == Some(lease.id()));
+        let held = held.ok_or(LinkError::Differs)?;
+
         let mut stored = values(statuses.list().await?);
         let mut compare_at = time::now() + time::jitter(COMPARISON_INTERVAL, 1, time::random());
         loop {
@@ -334,14 +354,19 @@ impl HostAgent {
             }
             let host = written.insert(found);
             for part in batch.parts {
-                client.transact(part).await?;
+                // A server of an earlier release denies a host this condition.
+                let is_newest =
+                    client.supports(Feature::Standby).then(|| live.expect(name, Some(&held)));
+                if !client.transact(is_newest.into_iter().chain(part)).await?.is_applied() {
+                    return Err(LinkError::Overtaken);
+                }
             }
             if tokio::time::timeout_at(compare_at, observed.changed()).await.is_ok() {
                 drop(timeout(LINGER, observed.wait_for(|observed| !observed.is_busy)).await);
                 continue;
             }
             compare_at = time::now() + COMPARISON_INTERVAL;
-            let live = store::records::<Raw>(client, keys::LIVE).get(name).await;
+            let live = live.get(name).await;
             // Without the store there is nothing to compare, and the lease may still last.
             if let (Ok(live), Ok(record), Ok(all)) =
                 (live, hosts.get(name).await, statuses.list().await)
