@@ -35,6 +35,17 @@ services:
     deploy: {update_config: {failure_action: '${ACTION:-rollback}'}}
 ";
 
+/// `client` stands for a proxy that reads Docker's socket, and never learns of a change.
+const LABELLED: &str = "
+x-all: &all {image: 'box:1', init: true, deploy: {placement: {constraints: [node.hostname == h3]}}}
+services:
+  client: {<<: *all, command: sleep 1000}
+  page:
+    <<: *all
+    command: sh -c 'echo ${VERSION:-1} >/index.html; exec httpd -f -h /'
+    labels: [traefik.http.services.page.loadbalancer.server.port=80]
+";
+
 /// The value of `VERSION` in each copy that runs, sorted.
 fn versions(hosts: &[Host]) -> String {
     let line = "docker ps -q --filter label=com.docker.compose.service=web | xargs -r docker inspect | { grep -oP 'VERSION=\\K\\d+' || true; }";
@@ -95,6 +106,9 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
     let data = Project::new(h1, "data", DATA);
     keep_data_through_a_rollback(&data);
     forget_the_logs_with_the_project(&data);
+    let labelled = Project::new(h1, "edge", LABELLED);
+    update_behind_a_proxy_that_knows_only_the_old_address(&labelled, h3);
+    remove_a_container_while_its_agent_is_stopped(&labelled, h3);
     let rounds = setting("PORTOLAN_UPDATE_ROUNDS").map_or(0, |text| text.parse().unwrap());
     for round in 0..rounds {
         let load = Load::start(h1, 1, 50);
@@ -104,6 +118,31 @@ fn no_request_is_lost_to_an_update_a_rollback_or_a_drain() {
         );
         load.stop();
     }
+}
+
+fn update_behind_a_proxy_that_knows_only_the_old_address(edge: &Project<'_>, host: &Host) {
+    edge.shell("compose up -d");
+    let address = host.run("docker exec edge-client-1 nslookup -type=a edge-page-1.").stdout;
+    let address = address.lines().find_map(|line| line.strip_prefix("Address: ")).unwrap();
+    let request = format!("wget -qO- http://{address}/");
+    host.wait_for_success(&format!("docker exec edge-client-1 {request}"), seconds(60));
+    let load = format!("while :; do {request} || echo failed; usleep 50000; done >/answers");
+    host.run(&format!("docker exec -d edge-client-1 sh -c '{load}'"));
+    host.wait_for_success("docker exec edge-client-1 grep -q 1 /answers", seconds(60));
+
+    let up = edge.shell("VERSION=2 compose up -d");
+    assert!(up.contains("this update of page can lose requests"), "{up:?}");
+    host.run(&format!("docker exec edge-client-1 {request}"));
+    let answers = host.run("docker exec edge-client-1 sort -u /answers").stdout;
+    assert_eq!(answers, "1\n2");
+}
+
+fn remove_a_container_while_its_agent_is_stopped(edge: &Project<'_>, host: &Host) {
+    host.stop_agent();
+    host.run("docker rm -f edge-client-1");
+    host.restart_agent();
+    edge.wait_for("compose ps -a client | grep -i 'exited (137)'", seconds(60));
+    assert_eq!(running(&[host], "client"), [""; 0]);
 }
 
 fn forget_the_logs_with_the_project(data: &Project<'_>) {
