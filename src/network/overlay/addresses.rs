@@ -366,6 +366,18 @@ mod tests {
     }
 
     #[test]
+    fn an_address_that_a_proxy_may_still_use_is_avoided_while_another_is_free() {
+        let mut state = State::default();
+        state.blocks.insert(7, vec!["10.128.16.64/31".parse().unwrap()]);
+        let [first, second] = [64, 65].map(|last| Ipv4Addr::new(10, 128, 16, last));
+        for (avoided, expected) in [(vec![first], Some(second)), (vec![first, second], None)] {
+            let avoided = avoided.into_iter().collect();
+            let found = free_address_besides(&mut state, &network(), Family::Ipv4, &avoided);
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
     fn both_kinds_of_addresses_come_from_the_same_block() {
         let (mut state, network) = (State::default(), network());
         assert_eq!(take(&mut state, &network, Family::Ipv4, None), Ok(None), "no block yet");
