@@ -95,6 +95,8 @@ pub struct Creation<'a> {
     pub is_awaited: bool,
     /// See [`fleet_types::Instance::needed_volumes`].
     pub needed_volumes: &'a BTreeSet<String>,
+    /// See [`fleet_types::Instance::luggage`].
+    pub luggage: Option<&'a fleet_types::volumes::Luggage>,
     /// See [`fleet_types::Spec::uses_standby`].
     pub uses_standby: bool,
 }
@@ -243,6 +245,17 @@ pub trait Runtime: Send + Sync + 'static {
         id: &str,
         with_volumes: bool,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Removes a stopped container that no assignment has. Content of its anonymous volumes becomes a volume that was
+    /// [left behind](fleet_types::volumes::left_behind_name).
+    fn remove_stray(&self, id: &str) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        self.remove(id, false)
+    }
+
+    /// Whether an anonymous volume is not known to be empty. This works while the engine is away.
+    fn may_have_content(&self, _volume: &str) -> bool {
+        true
+    }
 
     /// Deletes named volumes. One that is gone, or that another container uses, is no error.
     fn delete_volumes(

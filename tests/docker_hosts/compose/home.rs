@@ -14,6 +14,12 @@ volumes: {data: {}}
 const CACHE: &str = "
 services:
   cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
+  idle: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
+  saver:
+    image: box:1
+    init: true
+    command: sh -c 'trap \"echo saved >>/data/dump; exit\" TERM; touch /ready; sleep 1000 & wait'
+    volumes: [/data]
 ";
 const NOTES: &str = "
 services:
@@ -21,15 +27,34 @@ services:
 ";
 const DATA: &str = "compose exec -T db sh -c 'cat /folder/sub/row /volume/row /note; stat -c %u:%a /folder /folder/sub' | xargs";
 
+/// Of the volumes on h1, one stays empty, one has content, and one gets it only when its container stops.
+fn drain_anonymous_volumes(cache: &Project<'_>) {
+    cache.shell("compose up -d; compose exec -T cache touch /data/row");
+    cache.wait_for("compose exec -T saver ls /ready", seconds(30));
+    let ways = [
+        "\"portolan volume move cache-saver-1 HOST\"",
+        "\"portolan node drain --discard-anonymous h1\"",
+    ];
+    cache.fails("portolan node drain h1", &ways);
+    cache.wait_for("compose ps idle | grep -w h2", seconds(60));
+
+    // The drain has stopped it once, and it has started again with its volume.
+    cache.wait_for("compose exec -T saver grep saved /data/dump", seconds(60));
+    cache.shell("portolan volume move cache-saver-1 h2; compose ps saver | grep -w h2");
+    cache.shell("compose exec -T saver grep saved /data/dump");
+    cache.wait_for("portolan volume ls | grep -E '^[0-9a-f]{64}.old-.* h1 '", seconds(60));
+
+    cache.shell("portolan node drain -discard-anonymous h1");
+    assert_eq!(cache.shell("compose exec -T cache ls /data").stdout, "");
+}
+
 #[test]
 fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     let Some(hosts) = Hosts::boot_with([Engine::V28, Engine::V26], NO_RESOLVER) else { return };
     let [h1, h2] = hosts.all();
     start_cluster(&[h1, h2], 1);
     let cache = Project::new(h1, "cache", CACHE);
-    cache.shell("compose up -d");
-    cache.fails("portolan node drain h1", &["\"portolan node drain --discard-anonymous h1\""]);
-    cache.shell("portolan node drain -discard-anonymous h1");
+    drain_anonymous_volumes(&cache);
     assert_eq!(running(&[h2], "cache").len(), 1);
     let up = cache.shell("compose down; compose up -d; compose down; portolan node activate h1");
     assert!(up.contains("cache-cache-1 runs on h2, not on h1"), "{up:?}");

@@ -1,4 +1,4 @@
-//! Moves the database's volume between hosts, and has the rules for its data.
+//! Moves the database's volume and the cache's anonymous volume between hosts, and has the rules for the former.
 //!
 //! During the faults, moves begin and are cancelled at random, and any of them may fail. After the faults,
 //! one more move must succeed.
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::oracle::Oracle;
 use super::processes::Engines;
-use super::project::VOLUME;
+use super::project::{CACHE, VOLUME, copy_name};
 
 /// An operator who gives only the commands `volume move` and `volume cancel`.
 pub(super) struct Mover {
@@ -30,12 +30,14 @@ impl Mover {
     pub(super) async fn run(&mut self, end: Instant) {
         while time::now() < end {
             let to = self.choose_host(None);
-            let begun = self.begin(&to).await;
+            let begun =
+                [self.begin(VOLUME, &to).await, self.begin(&copy_name(CACHE, 1), &to).await];
             let pause = Duration::from_millis(self.rng.random_range(500..6_000));
             sleep_until(end.min(time::now() + pause)).await;
-            if let Ok(Some(id)) = begun
-                && self.rng.random_ratio(1, 3)
-            {
+            for id in begun.into_iter().flatten().flatten() {
+                if !self.rng.random_ratio(1, 3) {
+                    continue;
+                }
                 let answer = self.admin.change_volumes(&VolumeChange::Cancel(id)).await;
                 tracing::info!(id, ?answer, "cancelling a move");
             }
@@ -47,7 +49,7 @@ impl Mover {
         let to = self.choose_host(drained);
         let began = time::now();
         // A host may not have its lease again yet.
-        while let Err(error) = self.begin(&to).await {
+        while let Err(error) = self.begin(VOLUME, &to).await {
             if began.elapsed() > Duration::from_mins(1) {
                 return Err(format!("after the faults, a move to {to} is refused: {error}"));
             }
@@ -56,11 +58,11 @@ impl Mover {
         Ok(to)
     }
 
-    async fn begin(&self, to: &str) -> Result<Option<u64>, AdminError> {
-        let (volumes, host) = ([VOLUME.to_owned()].into(), Some(to.to_owned()));
+    async fn begin(&self, name: &str, to: &str) -> Result<Option<u64>, AdminError> {
+        let (volumes, host) = ([name.to_owned()].into(), Some(to.to_owned()));
         let intent = Intent { kind: Kind::Move, volumes, host, replaces: false };
         let answer = self.admin.change_volumes(&VolumeChange::Begin(intent)).await;
-        tracing::info!(to, ?answer, "asking for a move");
+        tracing::info!(name, to, ?answer, "asking for a move");
         Ok(answer?.map(|transfer| transfer.id))
     }
 

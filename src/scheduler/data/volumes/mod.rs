@@ -4,8 +4,9 @@
 //! attributes, and not wait for the disk. `keeper` answers the requests of [`engines::volumes`], `archive` has the
 //! format, and `shelf` gives data that has arrived the volume's name. `paths` does that for the files and folders that
 //! follow a project to another home host. `pooled` recognizes the data of projects with `x-standby`, and `refill`
-//! replaces it.
+//! replaces it. `anonymous` finds out whether an anonymous volume has content.
 
+mod anonymous;
 mod archive;
 mod backups;
 mod keeper;
@@ -17,6 +18,7 @@ mod shelf;
 mod sizes;
 mod verify;
 
+pub use anonymous::{Content, keep_left_behind, look_into};
 pub(crate) use backups::foreign_writer;
 pub use backups::{Backups, Gate, Seeds, end_pause};
 pub use keeper::Keeper;

@@ -286,6 +286,7 @@ impl Shelf {
                 )));
             };
             let volume = self.create(&name, labels).await?;
+            volume.inherit_note()?;
             if renamed.is_none() && volume.has_data()? {
                 new = self.move_to_old(&new, &name, &old).await?;
             }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::handover::Handovers;
 use super::images::{Readiness, Templates};
 use super::last_lines::LastLines;
-use super::link::{Desired, Observed};
+use super::link::{Desired, Observed, Statuses};
 use super::projects::{Project, Projects};
 use super::removed::removed_container;
 use super::rollout_check::{Observation, RolloutChecker};
@@ -103,7 +103,7 @@ impl<R: Runtime> Reconciler<R> {
                     if let Some(host) = &mut host {
                         host.problem.get_or_insert_with(|| error.to_string());
                     }
-                    Observed { host, ..Observed::default() }
+                    Observed { host, statuses: self.with_new_content(&projects), is_busy: false }
                 }
             };
             observed.send_if_modified(|known| {
@@ -121,6 +121,22 @@ impl<R: Runtime> Reconciler<R> {
                 () = sleep_until(self.wake_at) => {}
             }
         }
+    }
+
+    /// The last reports, if a volume that they call empty may have content by now. Containers write when the engine stops
+    /// them, and may run on without it.
+    fn with_new_content(&self, projects: &Projects) -> Option<Statuses> {
+        let (mut statuses, mut has_news) = (projects.statuses(), false);
+        for status in statuses.values_mut() {
+            let reports = Arc::make_mut(status).reports.values_mut();
+            for volume in reports.flat_map(|report| report.anonymous.values_mut()) {
+                if volume.is_empty && self.runtime.may_have_content(&volume.name) {
+                    volume.is_empty = false;
+                    has_news = true;
+                }
+            }
+        }
+        has_news.then_some(statuses)
     }
 
     fn wake_by(&mut self, at: Instant) {

@@ -23,6 +23,8 @@ pub(super) enum Step {
         id: String,
         with_volumes: bool,
     },
+    /// Remove a container that no assignment has.
+    RemoveStray(String),
 }
 
 impl Step {
@@ -69,9 +71,19 @@ pub(super) fn next_step(
     Notes { owes_start, is_unproven }: Notes,
 ) -> Option<Step> {
     let Some(instance) = instance else {
-        return containers.first().map(|container| remove(container, false));
+        return containers.first().map(|container| match remove(container, false) {
+            Step::Remove { id, .. } => Step::RemoveStray(id),
+            stop => stop,
+        });
     };
+
+    // The report of a container that has stopped has all that it wrote. The leader reads there why it stays.
+    let has_content = containers.first().is_some_and(|container| {
+        !container.report.phase.is_alive() && !container.report.has_only_empty_volumes()
+    });
+    let is_spared = instance.options.spares_content && has_content;
     match instance.wanted {
+        Wanted::Stop | Wanted::Keep | Wanted::Remove if is_spared => None,
         Wanted::Stop | Wanted::Keep if instance.options.vacates => {
             containers.first().map(|container| remove(container, false))
         }
@@ -198,6 +210,28 @@ mod tests {
         assert!(needs_pre_start(&again, &container("a:new:exited")));
         assert!(!needs_pre_start(&first, &container("a:new:exited:interrupted")));
         assert!(!needs_pre_start(&Instance::default(), &container("a:new:created")));
+    }
+
+    #[test]
+    fn a_container_that_leaves_as_empty_is_only_stopped_if_it_has_content() {
+        let mut leaving = Instance { wanted: Wanted::Remove, ..Instance::default() };
+        leaving.options.spares_content = true;
+        for (instance, text, is_empty, expected) in [
+            (Some(&leaving), "a:old:running", true, r#"Some(Stop("a"))"#),
+            (
+                Some(&leaving),
+                "a:old:exited",
+                true,
+                r#"Some(Remove { id: "a", with_volumes: false })"#,
+            ),
+            (Some(&leaving), "a:old:exited", false, "None"),
+            (None, "a:old:exited", false, r#"Some(RemoveStray("a"))"#),
+        ] {
+            let mut container = container(text);
+            container.report.anonymous.entry("/data".to_owned()).or_default().is_empty = is_empty;
+            let step = next_step(instance, &[&container], Notes::default());
+            assert_eq!(format!("{step:?}"), expected, "{text} {is_empty}");
+        }
     }
 
     #[test]

@@ -58,6 +58,7 @@ async fn start(engine: &Engine, name: &str) -> (String, Option<Arc<Assignment>>)
         predecessor: None,
         is_awaited: false,
         needed_volumes: &[].into(),
+        luggage: None,
     };
     engine.pull(template, None).await.unwrap();
     engine.start(&engine.create(creation).await.unwrap(), template).await.unwrap();

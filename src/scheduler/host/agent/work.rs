@@ -359,6 +359,7 @@ impl<R: Runtime> Work<R> {
                         predecessor: predecessor.as_deref(),
                         is_awaited: instance.rollout.predecessor.is_some(),
                         needed_volumes: &instance.needed_volumes,
+                        luggage: instance.luggage.as_ref(),
                         uses_standby: instance.spec.uses_standby,
                     };
                     runtime.create(creation).await?;
@@ -381,6 +382,7 @@ impl<R: Runtime> Work<R> {
                     stopped => stopped?,
                 },
                 (Step::Remove { id, with_volumes }, _) => runtime.remove(id, *with_volumes).await?,
+                (Step::RemoveStray(id), _) => runtime.remove_stray(id).await?,
                 (Step::Pull | Step::Wait, _)
                 | (Step::Create { .. } | Step::Start(_) | Step::Revive(_), None) => {}
             }

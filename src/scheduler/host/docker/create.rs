@@ -15,6 +15,7 @@ use host_data::pool;
 use host_data::volumes::{Gate, Pooled, Seeds};
 use tokio::time::sleep;
 
+use super::anonymous::check_luggage;
 use super::engine::{Engine, Result, ask, failure, is_conflict};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
@@ -27,14 +28,18 @@ const NETWORK_WAIT_MAX: Duration = Duration::from_secs(5);
 const NETWORK_PAUSE: Duration = Duration::from_millis(25);
 
 impl Docker {
-    /// The first container after a restore gets the restored anonymous volumes.
+    /// The first container after a restore gets the restored anonymous volumes, and the first after a move its own.
     pub(super) async fn create_container(&self, creation: Creation<'_>) -> Result<String> {
         let Creation { project, template, .. } = creation;
         let data = self.wait_for_gate(creation).await?;
         let data = data.as_ref();
         let is_pooled = data.is_some_and(|data| standby::has_anonymous_part(data, template));
-        if is_pooled || request::is_one_off(template) || creation.predecessor.is_some() {
+        if is_pooled || creation.predecessor.is_some() {
             return self.create_with(creation, data, BTreeMap::new()).await;
+        }
+        let mut luggage = creation.luggage.map(|kept| kept.volumes.clone()).unwrap_or_default();
+        if request::is_one_off(template) {
+            return self.create_with(creation, data, luggage).await;
         }
         let seeds = Seeds::of(self.options.files.root(), project, request::service(template));
         let failed = |error| {
@@ -43,6 +48,9 @@ impl Docker {
         let replica_seeds = seeds.of_replica(creation.number);
         let mut inherited = replica_seeds.read().map_err(failed)?;
         inherited.append(&mut seeds.read().map_err(failed)?);
+        luggage.retain(|target, _| !inherited.contains_key(target));
+        check_luggage(&*self.engine().await?, &luggage).await?;
+        inherited.append(&mut luggage);
         let id = self.create_with(creation, data, inherited).await?;
         replica_seeds.remove().and(seeds.remove()).map(|()| id).map_err(failed)
     }

@@ -60,7 +60,8 @@ impl Docker {
 
 async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let (platform, capacity) = (engine.platform.clone(), engine.capacity);
-    let mut inventory = Inventory { platform, capacity, ..Inventory::default() };
+    let mut inventory =
+        Inventory { platform, capacity, takes_anonymous_volumes: true, ..Inventory::default() };
     let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
     for mut volume in volumes.into_iter().flatten().filter(|volume| !is_anonymous(&volume.name)) {
         // Such a volume has no data on this host, and must not count as a second one with its name.

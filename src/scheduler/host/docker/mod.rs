@@ -10,11 +10,12 @@
 //! `save_log` keeps the end of one. `sweep` removes old images. `replaced` notices a path that was replaced under its mount.
 //! `bindings` has the addresses of published ports. `store_ports` opens the port of `x-store`, and `dial` connects to a port.
 //! `roles` checks which copies are primaries: `role_probe` runs the test, and `role_state` interprets its results.
-//! `standby` puts the containers of a project with `x-standby` on its data in the pool.
+//! `standby` puts the containers of a project with `x-standby` on its data in the pool. `anonymous` watches which volumes are empty.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
 
+mod anonymous;
 mod bindings;
 mod cgroup;
 mod create;

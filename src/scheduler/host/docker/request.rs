@@ -296,6 +296,7 @@ mod tests {
             is_awaited: false,
             uses_standby: false,
             needed_volumes: &[].into(),
+            luggage: None,
             project: "p",
             instance: "p-web-1",
             number: 1,

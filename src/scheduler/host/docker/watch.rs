@@ -21,6 +21,7 @@ use host_data::volumes::Sizes;
 use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
 
+use super::anonymous::Contents;
 use super::engine::{Engine, Result, ask};
 use super::files::Changes;
 use super::observe;
@@ -93,6 +94,7 @@ pub(super) struct Cache {
     /// The containers of Docker Compose that were taken over.
     pub(super) taken_over: BTreeSet<String>,
     files: Changes,
+    pub(super) contents: Contents,
     replaced: Replacements,
     pub(super) sizes: Sizes,
     /// Whether `changed` has something to report.
@@ -128,6 +130,7 @@ impl Cache {
             usage: Usage::new(),
             taken_over: BTreeSet::new(),
             files: Changes::default(),
+            contents: Contents::new(),
             replaced: Replacements::default(),
             sizes: Sizes::default(),
             has_news: false,
@@ -215,6 +218,7 @@ impl Cache {
         let changed = observed.notes.writable.iter().find(|file| self.files.is_changed(file));
         let changed = changed.map(|file| format!("has changed {}", file.name));
         container.report.keeps_data = changed.or(container.report.keeps_data);
+        container.report.anonymous = self.contents.of(&container.report.id);
         container.report.role = self.roles.reported(&container.report);
         container.report.claims_primary = self.roles.claims_primary(&container.report);
         container.report.replaced_path =
@@ -318,6 +322,7 @@ impl Docker {
             cache.serving.left.retain(|id| cache.outdated.contains_key(id));
         }
         self.look_for_listeners().await;
+        self.look_into_volumes().await;
         let mut cache = self.cache.lock();
         let connection =
             cache.connection.as_mut().filter(|connection| Arc::ptr_eq(&connection.engine, &engine));
@@ -326,6 +331,11 @@ impl Docker {
             (connection.listed, connection.outage) = (Some(time::now()), None);
         }
         cache.check_files();
+        if cache.contents.take_news() {
+            // The caller may not be the one that makes the reports.
+            cache.has_news = true;
+            self.wake.notify_one();
+        }
         cache.is_complete = true;
         cache.start_role_checks();
         self.announce(&cache);
@@ -394,6 +404,7 @@ impl Docker {
         }
         let (before, was_killed) = (cache.containers.remove(&id), cache.killed.remove(&id));
         let latest = cache.exit_signs.remove(&id).unwrap_or_default();
+        cache.contents.forget(&id);
         let Some(found) = found else { return Ok(()) };
         let mut observed = Observed::new(&found, time::wall_seconds());
         observed.remember(before.as_ref(), was_killed, time::wall_seconds());
@@ -415,6 +426,7 @@ impl Docker {
             || self.was_stopped_by_gate(&found, &observed)
             || observed.was_interrupted(before.as_ref(), outage);
         self.note_run(&mut cache.roles, &observed.container);
+        cache.contents.note(engine, &found, &observed);
         cache.containers.insert(id, observed);
         Ok(())
     }
@@ -438,6 +450,7 @@ impl Docker {
                 () = event => {}
                 () = self.wake.notified() => {}
                 () = self.serving_changed() => return,
+                () = self.contents_changed() => return,
                 Some(()) = OptionFuture::from(self.options.pool.as_ref().map(Pool::changed)) => {
                     self.cache.lock().note_gate();
                 }

@@ -70,7 +70,7 @@ impl Engine {
 
     /// The named volumes.
     pub fn volumes(&self) -> BTreeSet<String> {
-        self.settled().volumes.by_name.keys().cloned().collect()
+        self.settled().volumes.named().map(|(name, _)| name.clone()).collect()
     }
 
     /// Ends all containers at once. The engine doesn't answer until [`Self::boot`].
@@ -146,7 +146,7 @@ impl Engine {
 impl Runtime for Engine {
     async fn inventory(&self) -> Result<Inventory> {
         self.read(|machine| {
-            let volumes = machine.volumes.by_name.iter();
+            let volumes = machine.volumes.named();
             Inventory {
                 platform: Platform { os: "linux".to_owned(), architecture: "amd64".to_owned() },
                 capacity: Resources { millicpus: 8_000, memory: 32 << 30 },
@@ -154,6 +154,7 @@ impl Runtime for Engine {
                     .map(|(name, volume)| (name.clone(), volume.project.clone()))
                     .collect(),
                 standby: machine.pool.is_supported.then(Support::default),
+                takes_anonymous_volumes: true,
                 ..Inventory::default()
             }
         })
@@ -231,7 +232,7 @@ impl Runtime for Engine {
         self.clone().with_hooks(Duration::ZERO).stop(id, None).await
     }
 
-    /// An anonymous volume can't be reached without its container, so it makes no difference whether it stays.
+    /// An anonymous volume is not listed, and no later replica gets it, so it makes no difference whether it stays.
     async fn remove(&self, id: &str, _: bool) -> Result<()> {
         self.call(|machine, _| machine.remove(id)).await
     }

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engines::standby::Dataset;
 use fleet_types::standby::{Part, Rule};
+use fleet_types::volumes::AnonymousVolume;
 use fleet_types::{ContainerUse, Health, HostUse, Phase, Report, Restart};
 use tokio::time::Instant;
 
 use super::pool::{Files, Pool};
 use super::program::Program;
-use super::volumes::{Volumes, Write};
+use super::volumes::{ANONYMOUS, Volumes, Write};
 use crate::Candidates;
 use crate::runtime::{Container, Containers, Creation, RuntimeError, by_project};
 
@@ -48,7 +49,7 @@ pub struct Run {
 struct Held {
     container: Container,
     program: Program,
-    /// Its anonymous volumes, as in [`Run::data`].
+    /// The names of its anonymous volumes, by their paths.
     data: BTreeMap<String, String>,
     /// The place of its present run in [`Machine::runs`].
     run: Option<usize>,
@@ -104,8 +105,10 @@ impl Machine {
 
     /// The containers that have this volume, whether they run or not.
     pub(super) fn users(&self, volume: &str) -> impl Iterator<Item = &Container> {
-        let all = self.containers();
-        all.filter_map(|(container, program)| program.volumes.contains(volume).then_some(container))
+        let users = self.held.values().filter(move |held| {
+            held.program.volumes.contains(volume) || held.data.values().any(|name| name == volume)
+        });
+        users.map(|held| &held.container)
     }
 
     /// Follows a change of one container that has postponed none of its events.
@@ -173,16 +176,21 @@ impl Machine {
         }
         let inherited = match creation.predecessor.map(|id| self.held.get(id)) {
             None if self.is_taken(creation.instance) => return refusal("the name is in use"),
-            None => BTreeMap::new(),
+            None => creation.luggage.map(|kept| kept.volumes.clone()).unwrap_or_default(),
             Some(None) => return refusal("the predecessor is gone"),
             Some(Some(predecessor)) => predecessor.data.clone(),
         };
-        let mut data = BTreeMap::new();
+        if inherited.values().any(|name| !self.volumes.by_name.contains_key(name)) {
+            return refusal("an anonymous volume is gone");
+        }
+        let (mut data, mut anonymous) = (BTreeMap::new(), BTreeMap::new());
         for path in &program.anonymous {
-            data.insert(
-                path.clone(),
-                inherited.get(path).cloned().unwrap_or_else(|| self.new_id()),
-            );
+            let name = inherited.get(path).cloned();
+            let name = name.unwrap_or_else(|| format!("{ANONYMOUS}{}", self.new_id()));
+            self.volumes.create(&name, None);
+            data.insert(path.clone(), name.clone());
+            // The image has files at that path, so the volume is never empty.
+            anonymous.insert(path.clone(), AnonymousVolume { name, is_empty: false });
         }
         for name in &program.volumes {
             if !self.volumes.by_name.contains_key(name) {
@@ -202,6 +210,7 @@ impl Machine {
                 id: id.clone(),
                 phase: Phase::Created,
                 keeps_data,
+                anonymous,
                 ..Report::default()
             },
         };
@@ -396,7 +405,12 @@ impl Held {
         self.ends = program.exits_after.map(|after| (now + after, 0));
         self.run = Some(runs.len());
         let id = format!("run {} on {host}", runs.len());
-        let (mut data, mut found) = (self.data.clone(), BTreeMap::new());
+        let (mut data, mut found) = (BTreeMap::new(), BTreeMap::new());
+        for (path, name) in &self.data {
+            let files = &mut volumes.create(name, None).data;
+            data.insert(path.clone(), files.origin.clone());
+            files.writes.insert(Write::First(id.clone()));
+        }
         for name in &program.volumes {
             let files = &mut volumes.create(name, None).data;
             data.insert(name.clone(), files.origin.clone());

@@ -65,6 +65,8 @@ impl Program {
             }
         }
         service.placement.stays = self.keeps_data();
+        service.placement.stays_for =
+            self.anonymous.first().map(|_| fleet_types::OwnData::Anonymous);
         let mut template = Template { image, ..Template::default() };
         if self.elects {
             service.primary = Some(PrimaryRule { has_handover: true });

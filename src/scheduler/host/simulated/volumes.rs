@@ -1,8 +1,11 @@
-//! The named volumes of one simulated host, and what its containers have written to them.
+//! The volumes of one simulated host, and what its containers have written to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+
+/// How the name of an anonymous volume begins.
+pub(super) const ANONYMOUS: &str = "anonymous-";
 
 /// Each run of a container writes twice to each of its named volumes. The text is the id of the run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,6 +63,11 @@ impl Volumes {
             rows: Rows::default(),
         };
         self.by_name.entry(name.to_owned()).or_insert(Volume { project, inode, data })
+    }
+
+    /// The volumes that a host lists. Copies of an anonymous one have names of their own.
+    pub(super) fn named(&self) -> impl Iterator<Item = (&String, &Volume)> {
+        self.by_name.iter().filter(|(name, _)| !name.starts_with(ANONYMOUS) || name.contains('.'))
     }
 
     pub(super) fn has_data(&self, name: &str) -> bool {
