@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Standing, peers};
 
+use super::anonymous::movable_volumes;
 use super::draft::Draft;
 use super::fit::{Loads, admits, has_room};
 use super::peers::{PeerSet, Peers};
@@ -57,7 +58,19 @@ impl<'s, 'a> Crowd<'s, 'a> {
     }
 
     fn is_at_risk(&self) -> bool {
-        self.count(self.host) * 2 >= self.set.members.len() || !self.emptier(self.host).is_empty()
+        let is_uneven = self.count(self.host) * 2 >= self.set.members.len()
+            || !self.emptier(self.host).is_empty();
+        is_uneven && self.members_on(self.host).into_iter().any(|member| self.has_data(member))
+    }
+
+    /// Services whose only volumes are anonymous and empty fail over by themselves.
+    fn has_data(&self, member: &str) -> bool {
+        let view = self.view;
+        view.project.services.get(member).is_some_and(|service| {
+            service.has_volumes()
+                || service.placement.home.is_some()
+                || view.copies(member).iter().any(|copy| view.own_data(service, copy).is_some())
+        })
     }
 
     fn count(&self, host: &str) -> usize {
@@ -116,17 +129,28 @@ impl<'s, 'a> Crowd<'s, 'a> {
             let found = groups.iter().find(|group| group.iter().any(|(name, _)| *name == member));
             let Some(group) = found else { continue };
             match self.check_ties(member, group).and_then(|()| self.fit(group, &targets, loads)) {
-                Ok(to) => {
-                    let all = group.iter().flat_map(|(_, service)| volumes(self.view, service));
-                    return Ok(PeerMove { service: member, volumes: all.collect(), to });
-                }
+                Ok(to) => return Ok(PeerMove { service: member, cargo: self.cargo(group), to }),
                 Err(why) => obstacle = obstacle.or(Some(why)),
             }
         }
         Err(obstacle.unwrap_or(Separation::TooFewHosts))
     }
 
-    /// Checks that nothing but its named volumes keeps the group of a member on its host.
+    /// What `volume move` needs for a group: its named volumes, or else a container with anonymous ones.
+    fn cargo(&self, group: &Group<'a>) -> BTreeSet<&'a str> {
+        let view = self.view;
+        let named: BTreeSet<_> =
+            group.iter().flat_map(|(_, service)| volumes(view, service)).collect();
+        if !named.is_empty() {
+            return named;
+        }
+
+        let mut copies = group.iter().flat_map(|(name, _)| view.copies(name));
+        let container = copies.find(|copy| !movable_volumes(view, copy).is_empty());
+        container.map(|copy| copy.name).into_iter().collect()
+    }
+
+    /// Checks that nothing but volumes that can move keeps the group of a member on its host.
     fn check_ties(&self, member: &str, group: &Group<'a>) -> Result<(), Separation<'a>> {
         let view = self.view;
         for &(service, record) in group {
@@ -147,7 +171,8 @@ impl<'s, 'a> Crowd<'s, 'a> {
         }
 
         for &(service, record) in group {
-            let mut copies = view.copies(service).iter();
+            let mut copies =
+                view.copies(service).iter().filter(|copy| movable_volumes(view, copy).is_empty());
             if let Some(why) = copies.find_map(|copy| view.own_data(record, copy)) {
                 return Err(Separation::OwnData { service, why });
             }

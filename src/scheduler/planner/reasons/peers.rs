@@ -45,22 +45,23 @@ pub(crate) enum Separation<'a> {
     NoHostFits(NoHostFits<'a>),
 }
 
-/// A move of one member, with the named volumes that have to go along.
+/// A move of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerMove<'a> {
     pub service: &'a str,
-    pub volumes: BTreeSet<&'a str>,
+    /// The arguments of `volume move`. There are none if it has no data on its host.
+    pub cargo: BTreeSet<&'a str>,
     pub to: &'a str,
 }
 
 impl fmt::Display for PeerMove<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { service, volumes, to } = self;
-        if volumes.is_empty() {
+        let Self { service, cargo, to } = self;
+        if cargo.is_empty() {
             return write!(f, "deploy {service} with the constraint \"node.hostname == {to}\"");
         }
-        let volumes: Vec<_> = volumes.iter().copied().collect();
-        write!(f, "run \"portolan volume move {} {to}\"", volumes.join(" "))
+        let names: Vec<_> = cargo.iter().copied().collect();
+        write!(f, "run \"portolan volume move {} {to}\"", names.join(" "))
     }
 }
 

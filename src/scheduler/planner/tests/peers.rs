@@ -46,6 +46,19 @@ fn warning(fleet: &Fleet) -> String {
     Summary::of(&fleet.state).warnings.concat()
 }
 
+/// The arguments of each `volume move` in the warning. The servers must accept them.
+fn advised_moves(fleet: &Fleet) -> Vec<String> {
+    let text = warning(fleet);
+    let moves = text.split('"').filter_map(|part| part.strip_prefix("portolan volume move "));
+    for words in moves.clone() {
+        let (volumes, host) = words.rsplit_once(' ').unwrap();
+        let volumes = volumes.split(' ').map(str::to_owned).collect();
+        let intent = Intent { kind: Kind::Move, volumes, host: Some(host.into()), replaces: false };
+        transfers::apply(&fleet.state, &VolumeChange::Try(intent), (0, 0)).unwrap();
+    }
+    moves.map(str::to_owned).collect()
+}
+
 /// The services are deployed on h1, and then h2 and h3 join.
 fn grown(services: &Value) -> Fleet {
     let mut fleet = Fleet::new(1);
@@ -154,21 +167,30 @@ fn deployed_members_stay_and_the_advised_moves_separate_them() {
 
     let text = warning(&fleet);
     assert!(text.starts_with("in p, db1, db2 and db3 look like members of one cluster"), "{text}");
-    let moves: Vec<_> =
-        text.split('"').filter_map(|part| part.strip_prefix("portolan volume move ")).collect();
-    assert_eq!(moves, ["db3 metrics h2", "db2 h3"]);
-    for words in moves {
-        let (volumes, host) = words.rsplit_once(' ').unwrap();
-        let volumes: BTreeSet<_> = volumes.split(' ').map(str::to_owned).collect();
-        let intent = Intent { kind: Kind::Move, volumes, host: Some(host.into()), replaces: false };
-        transfers::apply(&fleet.state, &VolumeChange::Try(intent), (0, 0)).unwrap();
-    }
+    assert_eq!(advised_moves(&fleet), ["db3 metrics h2", "db2 h3"]);
 
     for service in services.as_object_mut().unwrap().values_mut() {
         service["has_no_peers"] = true.into();
     }
     fleet.up(&services);
     assert_eq!(warning(&fleet), "");
+}
+
+#[test]
+fn members_with_anonymous_volumes_are_named_only_if_these_have_content() {
+    let mut fleet = grown(&anonymous(2));
+    fleet.state.hosts.values_mut().for_each(|host| host.takes_anonymous_volumes = true);
+    assert!(warning(&fleet).contains("db2 has data that can't move"), "{}", warning(&fleet));
+
+    for (is_empty, moves) in [(true, &[][..]), (false, &["p-db2-1 h2"][..])] {
+        for container in ["p-db1-1", "p-db2-1"] {
+            fleet.report_volume(container, is_empty);
+        }
+        fleet.up(&anonymous(2));
+        assert_eq!(sorted_hosts(&fleet), "h1 h1");
+        assert_eq!(warning(&fleet).is_empty(), is_empty);
+        assert_eq!(advised_moves(&fleet), moves);
+    }
 }
 
 #[test]
