@@ -14,7 +14,7 @@ volumes: {data: {}}
 const CACHE: &str = "
 services:
   cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
-  idle: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
+  idle: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data], x-peers: false}
   saver:
     image: box:1
     init: true
