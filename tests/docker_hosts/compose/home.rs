@@ -14,7 +14,7 @@ volumes: {data: {}}
 const CACHE: &str = "
 services:
   cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
-  idle: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data], x-peers: false}
+  idle: {image: 'box:1', init: true, command: sleep 2000, volumes: [/data], x-peers: false}
   saver:
     image: box:1
     init: true
@@ -56,7 +56,8 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     let cache = Project::new(h1, "cache", CACHE);
     drain_anonymous_volumes(&cache);
     assert_eq!(running(&[h2], "cache").len(), 1);
-    let up = cache.shell("compose down; compose up -d; compose down; portolan node activate h1");
+    let up =
+        cache.shell("compose down; compose up -d cache; compose down; portolan node activate h1");
     assert!(up.contains("cache-cache-1 runs on h2, not on h1"), "{up:?}");
 
     let app = Project::new(h1, "app", APP);
