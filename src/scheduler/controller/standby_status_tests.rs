@@ -6,8 +6,8 @@ use fleet_types::standby::{Contact, Failover, Lag};
 use fleet_types::{Loss, Summary};
 use serde_json::json;
 
+use forecast::effects_of_loss;
 use planner::testing::Fleet;
-use planner::what_if::effects_of_loss;
 
 fn deployed(max_loss_ms: Option<u64>) -> Fleet {
     let mut fleet = Fleet::new(3);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::ingress::NameView;
 use fleet_types::what_if::{Effect, Forecast, Harm, Target};
 use fleet_types::{Standing, State};
-use planner::what_if::{cost_of_loss, effects_of_loss, unready_containers};
+use forecast::{cost_of_loss, effects_of_loss, unready_containers};
 
 use crate::ingress;
 

@@ -13,7 +13,6 @@
 //! | a command for volumes, or time | [`transfers`] | the next step of a move, a restore or a backup |
 //! | a command, or the reports of a standby | [`standby`] | which host has the data, and which one takes over |
 //! | a snapshot of the store | [`snapshots`] | the projects that its restore leaves as they are |
-//! | a host | [`what_if`] | what its loss would interrupt or lose |
 //!
 //! Start reading at `plan`. `check` shares no code with it, so that one mistake can't be in both. `reasons` has the
 //! sentences with which plans explain themselves.
@@ -36,14 +35,12 @@ mod plan;
 mod reasons;
 pub mod snapshots;
 pub mod standby;
-mod standby_loss;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod transfers;
 pub mod usage_history;
-pub mod what_if;
 
 pub use check::{Violation, check};
 pub use feasibility::{check_feasible, may_be_infeasible};

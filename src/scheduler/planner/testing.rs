@@ -278,3 +278,17 @@ pub fn shop() -> Value {
 pub fn on(host: &str) -> Value {
     json!([{"attribute": "hostname", "is_equal": true, "value": host}])
 }
+
+/// The service `db`, whose copies have volumes of their own.
+pub fn database(replicas: u32) -> Value {
+    json!({"db": {"replicas": replicas, "restart": "always", "placement": {"copy_volumes": {"data-{{.Task.Slot}}": {}}}}})
+}
+
+/// The host of each copy of `db`, by its number.
+pub fn places(fleet: &Fleet) -> BTreeMap<u32, String> {
+    let all = fleet.state.assignments["p"].iter().flat_map(|(host, assignment)| {
+        let copies = assignment.instances.values().filter(|copy| copy.service == "db");
+        copies.map(|copy| (copy.number, host.clone()))
+    });
+    all.collect()
+}

@@ -4,7 +4,7 @@ use base::model::Feature;
 use client::{Raw, Record as _};
 use fleet_types::keys;
 use fleet_types::what_if::{KnownRisks, Risks};
-use planner::what_if::{Review, review};
+use forecast::{Review, review};
 
 use super::error::AdminError;
 use super::handle::Admin;

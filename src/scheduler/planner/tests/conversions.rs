@@ -6,9 +6,8 @@ use fleet_types::standby::Rule;
 use fleet_types::volumes::{ConversionPlan, Step, VolumeChange};
 use serde_json::{Value, json};
 
-use super::copy_volumes::{database, places};
 use super::newest::{deployed, replicating};
-use crate::testing::Fleet;
+use crate::testing::{Fleet, database, places};
 use crate::transfers::{Facts, advance, assume_converted};
 
 pub(super) fn single() -> Value {

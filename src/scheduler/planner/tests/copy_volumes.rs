@@ -1,34 +1,18 @@
 //! Copies that have volumes of their own.
 
-use std::collections::BTreeMap;
-
 use fleet_types::api::Change;
 use fleet_types::volumes::{Intent, VolumeChange};
 use fleet_types::{Health, Summary, Wanted};
-use serde_json::{Value, json};
 
 use crate::check::check;
 use crate::plan::plan;
-use crate::testing::Fleet;
+use crate::testing::{Fleet, database, places};
 use crate::transfers::{Facts, advance};
-
-pub(super) fn database(replicas: u32) -> Value {
-    json!({"db": {"replicas": replicas, "restart": "always", "placement": {"copy_volumes": {"data-{{.Task.Slot}}": {}}}}})
-}
 
 fn deployed(hosts: usize) -> Fleet {
     let mut fleet = Fleet::new(hosts);
     fleet.up(&database(3));
     fleet
-}
-
-/// The host of each copy of `db`, by its number.
-pub(super) fn places(fleet: &Fleet) -> BTreeMap<u32, String> {
-    let all = fleet.state.assignments["p"].iter().flat_map(|(host, assignment)| {
-        let copies = assignment.instances.values().filter(|copy| copy.service == "db");
-        copies.map(|copy| (copy.number, host.clone()))
-    });
-    all.collect()
 }
 
 fn lose(fleet: &mut Fleet, number: u32) {

@@ -5,9 +5,8 @@ use fleet_types::volumes::VolumeChange;
 use fleet_types::{Health, Phase, Role, Wanted};
 use serde_json::{Value, json};
 
-use super::copy_volumes::{database, places};
 use crate::plan::plan;
-use crate::testing::Fleet;
+use crate::testing::{Fleet, database, places};
 
 const DOWN: Change = Change::Down { volumes: false, only: None };
 

@@ -4,8 +4,7 @@ use fleet_types::api::Change;
 use fleet_types::{Role, Wanted};
 use serde_json::{Value, json};
 
-use super::copy_volumes::{database, places};
-use crate::testing::Fleet;
+use crate::testing::{Fleet, database, places};
 
 const ONE_HANDOVER: [&str; 3] = ["0 primary p-db-1", "0 hand_over p-db-1", "0 primary p-db-2"];
 

@@ -10,10 +10,10 @@ use fleet_types::{
     Assignment, Health, Instance, Journal, Loss, OwnData, Phase, Progress, Project, Report,
     Service, Standing, State, Status, Wanted,
 };
+use planner::dry_run;
 
-use super::remedy::{Remedy, follows_standby};
-use crate::plan::dry_run;
-use crate::standby_loss::{Takeover, of_receiver};
+use crate::remedy::{Remedy, follows_standby};
+use crate::standby::{Takeover, of_receiver};
 
 /// Longer than any wait of the planner for a host.
 const LONG_GONE: Duration = Duration::from_hours(24);
@@ -118,14 +118,14 @@ fn containers<'a>(state: &'a State, project: &'a str) -> impl Iterator<Item = Co
 
 /// The copies of a service that work.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Copies {
-    pub(super) here: usize,
-    pub(super) elsewhere: usize,
+pub(crate) struct Copies {
+    pub(crate) here: usize,
+    pub(crate) elsewhere: usize,
     has_primary_here: bool,
 }
 
 /// The counts by service. `host` is what "here" means.
-pub(super) fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap<String, Copies> {
+pub(crate) fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap<String, Copies> {
     let mut counts = BTreeMap::<String, Copies>::new();
     for copy in containers(state, project).filter(Container::works) {
         let count = counts.entry(copy.instance.service.clone()).or_default();
@@ -140,8 +140,8 @@ pub(super) fn count_copies(state: &State, project: &str, host: &str) -> BTreeMap
 }
 
 /// A project after the loss.
-pub(super) struct Outcome {
-    pub(super) copies: BTreeMap<String, Copies>,
+pub(crate) struct Outcome {
+    pub(crate) copies: BTreeMap<String, Copies>,
     progress: Progress,
 }
 
@@ -191,7 +191,7 @@ fn put_back<T>(records: &mut BTreeMap<String, T>, name: &str, record: Option<T>)
 }
 
 /// Plans the projects one after the other, so that each finds the room that the earlier ones have left.
-pub(super) fn plan_without(state: &mut State, host: &str, projects: &[String]) -> Vec<Outcome> {
+pub(crate) fn plan_without(state: &mut State, host: &str, projects: &[String]) -> Vec<Outcome> {
     let saved: Vec<_> = projects.iter().map(|name| Saved::of(state, name)).collect();
     let volumes = state.volumes.clone();
     for name in projects {

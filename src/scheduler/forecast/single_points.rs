@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::what_if::{KnownRisks, Risks};
 use fleet_types::{Health, Standing, State, Wanted};
+use planner::dry_run;
 
-use super::effects::{count_copies, plan_without};
-use super::remedy::{Remedy, follows_standby};
-use crate::plan::dry_run;
+use crate::effects::{count_copies, plan_without};
+use crate::remedy::{Remedy, follows_standby};
 
 /// Maximum number of hosts whose loss is planned for one answer. Each costs a dry run of the project.
 const HOSTS_MAX: usize = 16;

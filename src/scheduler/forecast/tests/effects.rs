@@ -1,11 +1,10 @@
 //! What the loss of a host would do.
 
 use fleet_types::what_if::Effect;
+use planner::testing::{Fleet, database, on, places, shop};
 use serde_json::{Value, json};
 
-use super::copy_volumes::{database, places};
-use crate::testing::{Fleet, on, shop};
-use crate::what_if::effects_of_loss;
+use crate::effects_of_loss;
 
 /// `HARM: REMEDY` for each effect. The fleet must be as before afterwards.
 fn effects(fleet: &mut Fleet, host: &str, has_quorum: bool) -> Vec<String> {

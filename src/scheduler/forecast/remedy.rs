@@ -6,12 +6,11 @@
 use std::fmt;
 
 use fleet_types::{Project, Service, State, Volume, peers};
-
-use crate::mounts::needs_home;
+use planner::mounts::needs_home;
 
 /// What prevents the outage of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Remedy {
+pub(crate) enum Remedy {
     Standby,
     /// The project has a service with `x-per-replica`, beside which `x-standby` is refused.
     StandbyInOwnProject,
@@ -34,7 +33,7 @@ pub(super) enum Remedy {
 
 impl Remedy {
     /// The advice for a service that no other host takes from `host`. `None` if no key helps, as for a service with a device.
-    pub(super) fn for_outage(state: &State, project: &str, name: &str, host: &str) -> Option<Self> {
+    pub(crate) fn for_outage(state: &State, project: &str, name: &str, host: &str) -> Option<Self> {
         let record = state.projects.get(project)?;
         let service = record.services.get(name)?;
         if follows_standby(state, project, (name, service)) {
@@ -122,7 +121,7 @@ impl Remedy {
     }
 
     /// Whether the failover that it brings is decided by a quorum of the servers.
-    pub(super) fn is_standby(self) -> bool {
+    pub(crate) fn is_standby(self) -> bool {
         matches!(self, Self::Standby | Self::StandbyInOwnProject | Self::MaxLoss)
     }
 }
@@ -156,7 +155,7 @@ impl fmt::Display for Remedy {
 }
 
 /// Whether a service runs wherever the data of its project's standby is.
-pub(super) fn follows_standby(state: &State, project: &str, service: (&str, &Service)) -> bool {
+pub(crate) fn follows_standby(state: &State, project: &str, service: (&str, &Service)) -> bool {
     state.standby(project).is_some_and(|record| record.is_user(service.0) || needs_home(service.1))
 }
 

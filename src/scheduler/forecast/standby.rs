@@ -1,4 +1,4 @@
-//! What the loss of a host would do to a project with a standby. `what_if` has the rest of the forecast.
+//! What the loss of a host would do to a project with a standby. `effects` has the rest of the forecast.
 
 use fleet_types::State;
 use fleet_types::standby::{Machine, Manual, Standby, report_with_snapshot, why_manual};

@@ -3,11 +3,10 @@
 use fleet_types::api::Change;
 use fleet_types::what_if::KnownRisks;
 use fleet_types::{Health, Volume};
+use planner::testing::{Fleet, database, on, shop};
 use serde_json::{Value, json};
 
-use super::copy_volumes::database;
-use crate::testing::{Fleet, on, shop};
-use crate::what_if::review;
+use crate::review;
 
 const STANDBY: &str = "x-standby: {max_loss: 30s}, added with \"up -d --convert\"";
 const SERVERS: &str = "three servers (portolan node promote HOST, or node add USER@HOST)";

@@ -1,0 +1,4 @@
+//! Scenarios of lost hosts.
+
+mod effects;
+mod single_points;
