@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use base::lifecycle::Tasks;
@@ -24,6 +25,8 @@ use futures::future::BoxFuture;
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
 use crate::error::DeployError;
 use crate::images::EngineStreams;
@@ -32,6 +35,13 @@ use crate::transport::{Request, Transport};
 const PROJECT: &str = "internal/compose/project/";
 const IMAGES: &str = "internal/compose/images/";
 const SECRETS: &str = "internal/compose/secrets/";
+
+/// For how long the client of an Engine serves further callers. A new one first asks for the Engine's version, for which
+/// that runs several programs.
+const CLIENT_REUSE: Duration = Duration::from_secs(1);
+
+/// The clients of Engines by their hosts, each with the time when it was first needed.
+type Clients = BTreeMap<String, (Instant, Arc<OnceCell<Docker>>)>;
 
 /// The connection to a server. Cheap to clone. Streams of the Engines end when the last clone is dropped.
 ///
@@ -44,6 +54,7 @@ pub struct Fleet {
     user: Arc<str>,
     /// The connection that carries the streams to the Engines. It is opened when it is first needed.
     link: Arc<tokio::sync::Mutex<Option<Link>>>,
+    clients: Arc<parking_lot::Mutex<Clients>>,
     tasks: Tasks,
 }
 
@@ -60,6 +71,7 @@ impl Fleet {
             is_remote,
             user: crate::author::user().into(),
             link: Arc::default(),
+            clients: Arc::default(),
             tasks: Tasks::new(),
         }
     }
@@ -229,6 +241,21 @@ impl Fleet {
             .map_err(|error| self.transport.invalid_reply(&reply, error))
     }
 
+    async fn client(&self, host: &str) -> Result<Docker, bollard::errors::Error> {
+        let slot = {
+            let mut clients = self.clients.lock();
+            clients.retain(|_, (since, _)| since.elapsed() < CLIENT_REUSE);
+            let entry = clients.entry(host.to_owned());
+            Arc::clone(&entry.or_insert_with(|| (Instant::now(), Arc::default())).1)
+        };
+
+        // A client that held the list of clients would keep itself alive.
+        let fleet = Self { clients: Arc::default(), ..self.clone() };
+        let host = host.to_owned();
+        let open = move || fleet.clone().open(host.clone());
+        slot.get_or_try_init(|| tunnel::engine_client(&self.tasks, open)).await.cloned()
+    }
+
     async fn link(&self) -> Result<Link> {
         let mut slot = self.link.lock().await;
         if let Some(link) = slot.as_ref().filter(|link| !link.is_closed()) {
@@ -274,8 +301,7 @@ impl Engines for Fleet {
         &'a self,
         host: &'a str,
     ) -> BoxFuture<'a, Result<Docker, bollard::errors::Error>> {
-        let (fleet, host) = (self.clone(), host.to_owned());
-        Box::pin(tunnel::engine_client(&self.tasks, move || fleet.clone().open(host.clone())))
+        Box::pin(self.client(host))
     }
 
     fn volumes<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Socket>>> {

@@ -17,6 +17,8 @@ use crate::waiter::{Decider, Step, Waiter};
 
 /// How long the server may be away, as for an election, and how long no leader may plan.
 pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(45);
+/// So many reads that wait for a change need no pause before them. They are enough for a deployment that changes nothing.
+const EAGER_READS: u32 = 4;
 /// The pause after a read has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
@@ -170,6 +172,7 @@ impl PendingChange {
         let began = Instant::now();
         let mut waiter = Waiter::new(self.expectation.clone());
         let mut after = None;
+        let mut reads = 0;
         let mut logs = FailureLogs::default();
         let mut failed_hooks = BTreeMap::new();
         while let Some(view) = self.read(after).await? {
@@ -208,7 +211,10 @@ impl PendingChange {
                     });
                 }
                 Step::Read { pause, waits_for_change } => {
-                    sleep(pause).await;
+                    reads += 1;
+                    if !waits_for_change || reads > EAGER_READS {
+                        sleep(pause).await;
+                    }
                     after = waits_for_change.then_some(view.index);
                 }
             }

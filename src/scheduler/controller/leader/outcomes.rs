@@ -57,6 +57,9 @@ impl Outcomes {
         let (absent, elapsed) = (Report::default(), now - began);
         let unreachable = unreachable(state, &plan.project, project);
         let seen = after_plan(state, plan, project, (&absent, &unreachable));
+        if elapsed.is_zero() && tracker.expectation().needs_health {
+            tracker.note_earlier_runs(&seen, base::time::wall_millis());
+        }
         match (tracker.observe(&seen, elapsed), open) {
             (Some(outcome), Some(_)) => {
                 let mut record = project.clone();

@@ -331,3 +331,17 @@ fn a_version_stays_readable_with_an_obstacle_of_a_later_release() {
     assert_eq!(read(known), (4, Some(Outcome::failed([unplaced(1)]))));
     assert_eq!(read(json!({"disk_full": {"host": "h1"}})), (4, None));
 }
+
+#[test]
+fn a_container_that_has_run_before_the_command_needs_no_probation() {
+    let mut view = view("runs");
+    view.containers[0].report.started_at = "1970-01-01T00:00:10Z".into();
+    for (wall_millis, expected) in [(10_499, None), (10_500, Some(Outcome::Succeeded))] {
+        let services = ["web".to_owned()].into();
+        let expectation =
+            Expectation { revision: 2, services, needs_health: true, ..Expectation::default() };
+        let mut tracker = OutcomeTracker::new(expectation);
+        tracker.note_earlier_runs(&(&view).into(), wall_millis);
+        assert_eq!(tracker.observe(&(&view).into(), Duration::ZERO), expected, "{wall_millis}");
+    }
+}

@@ -1,8 +1,9 @@
 //! Follows a command over time until it has succeeded or failed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;
@@ -68,7 +69,9 @@ pub struct OutcomeTracker {
     waited: Duration,
     /// When each run of a container without a health check was first seen, by its id and its start.
     runs: BTreeMap<(String, String), Duration>,
-    /// When the newest of these runs has lasted for long enough.
+    /// The runs that had lasted for long enough before the command.
+    proven: BTreeSet<(String, String)>,
+    /// When the newest of the other runs has lasted for long enough.
     probation_end: Duration,
     /// Whether the last observation has met the expectation.
     is_met: bool,
@@ -82,8 +85,29 @@ impl OutcomeTracker {
 
     /// The same for a command that another tracker has followed for some time.
     pub fn resume(expectation: Expectation, waited: Duration) -> Self {
-        let (obstacles, first_restarts, runs, probation_end) = Default::default();
-        Self { expectation, obstacles, first_restarts, waited, runs, probation_end, is_met: false }
+        Self {
+            expectation,
+            obstacles: BTreeMap::new(),
+            first_restarts: BTreeMap::new(),
+            waited,
+            runs: BTreeMap::new(),
+            proven: BTreeSet::new(),
+            probation_end: Duration::ZERO,
+            is_met: false,
+        }
+    }
+
+    /// Spares the containers their probation that have run for long enough already, so that an unchanged `up --wait`
+    /// ends at once. This compares `wall_millis` with the clocks of the hosts. So call it before the command starts
+    /// any container, to which a wrong clock then does no harm.
+    pub fn note_earlier_runs(&mut self, seen: &Observation<'_>, wall_millis: u64) {
+        let latest = Duration::from_millis(wall_millis).saturating_sub(PROBATION);
+        for report in self.expectation.containers(seen).map(|container| container.report) {
+            let started_at = report.started_at.parse::<Timestamp>();
+            if started_at.is_ok_and(|time| time.as_duration().unsigned_abs() <= latest) {
+                self.proven.insert((report.id.clone(), report.started_at.clone()));
+            }
+        }
     }
 
     /// What the command waits for.
@@ -104,7 +128,8 @@ impl OutcomeTracker {
             let reports = self.expectation.containers(seen).map(|container| container.report);
             let runs = reports
                 .filter(|report| report.health.is_none() && report.phase == Phase::Running)
-                .map(|report| (report.id.clone(), report.started_at.clone()));
+                .map(|report| (report.id.clone(), report.started_at.clone()))
+                .filter(|run| !self.proven.contains(run));
             self.runs = keep_times(&self.runs, runs, now);
             let ends = self.runs.values().map(|since| *since + PROBATION);
             self.probation_end = ends.fold(self.probation_end, Duration::max);
