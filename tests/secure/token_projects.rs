@@ -210,6 +210,7 @@ async fn streams(server: &Member, caller: &Caller, link: Link) {
         json!({ "pack": { "volume": "hush_data", "is_move": false } }),
         json!({ "saved_logs": { "log_id": other["saved_logs"]["log_id"] } }),
         json!({ "files": { "project": OTHER, "request": { "receive": "store" } } }),
+        json!({ "starts": { "project": OTHER, "services": ["web"] } }),
         json!({ "files": { "project": "shop", "request": { "send": { "path": folder } } } }),
         json!({ "files": { "project": "shop", "request": { "receive": { "empty": folder } } } }),
     ] {

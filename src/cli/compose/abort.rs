@@ -7,7 +7,8 @@ use anyhow::Result;
 use cli_base::console::{Console, DONE, FAILED};
 use deploy::ChangeRequest;
 use fleet_types::api::{Change, ContainerView, ProjectView};
-use fleet_types::{Phase, Wanted};
+use fleet_types::{Phase, Report, Service, Wanted};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::invocation::ProgressStyle;
@@ -26,12 +27,22 @@ pub(super) enum Exits {
 
 pub(super) struct Abort<'a> {
     pub(super) launch: &'a Launch<'a>,
+    /// The project before the deployment.
+    pub(super) before: &'a ProjectView,
     /// `None` if no flag asks for it.
     pub(super) at: Option<Exits>,
     /// The services whose exits count.
     pub(super) watched: BTreeSet<String>,
     pub(super) stopped: BTreeSet<String>,
     pub(super) exit_code_from: Option<&'a String>,
+    /// The services that the one of `--exit-code-from` depends on, also through others.
+    pub(super) prerequisites: BTreeSet<String>,
+}
+
+/// The exit that ends the project.
+pub(super) struct Cause {
+    service: String,
+    code: i64,
 }
 
 impl Abort<'_> {
@@ -42,8 +53,8 @@ impl Abort<'_> {
         console: &mut Console<'_>,
     ) -> Result<Option<u8>> {
         while self.at.is_some() {
-            if let Some(exited) = self.find_exit(&view) {
-                return Box::pin(self.stop(exited, console)).await.map(Some);
+            if let Some(cause) = self.find_exit(&view, |_| true) {
+                return Box::pin(self.stop(&cause, console)).await.map(Some);
             }
             if self.started(&view).all(|container| container.instance.wanted == Wanted::Keep) {
                 break;
@@ -54,14 +65,33 @@ impl Abort<'_> {
         Ok(None)
     }
 
-    /// The same for a deployment that has failed, where nothing is waited for.
+    /// Waits for an exit that need not wait for the end of the deployment. An update is not interrupted, because it
+    /// may have to be rolled back.
+    pub(super) async fn during_deployment(&self, mut views: watch::Receiver<ProjectView>) -> Cause {
+        while views.changed().await.is_ok() {
+            let view = views.borrow_and_update();
+            let is_stored = view.project.revision > self.before.project.revision;
+            let cause = self.find_exit(&view, |container| {
+                self.has_run(container) && !self.prerequisites.contains(&container.instance.service)
+            });
+            if let Some(cause) = cause
+                && is_stored
+                && !view.project.services.values().any(Service::is_changing)
+            {
+                return cause;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// The same as [`Self::run`] for a deployment that has failed, where nothing is waited for.
     pub(super) async fn after_failure(
         &self,
         view: &ProjectView,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        match self.find_exit(view) {
-            Some(exited) => self.stop(exited, console).await,
+        match self.find_exit(view, |_| true) {
+            Some(cause) => self.stop(&cause, console).await,
             None => Ok(FAILED),
         }
     }
@@ -74,20 +104,63 @@ impl Abort<'_> {
         })
     }
 
-    /// The success of a service that others wait for is no reason to stop them.
-    fn find_exit<'v>(&self, view: &'v ProjectView) -> Option<&'v ContainerView> {
-        let at = self.at?;
-        self.started(view).find(|ContainerView { instance, report, .. }| {
-            let has_exited = report.order == instance.order
-                && matches!(report.phase, Phase::Exited | Phase::Restarting);
-            let counts_success = at == Exits::All
-                && (!view.project.is_job(&instance.service)
-                    || self.exit_code_from == Some(&instance.service));
-            has_exited && (report.exit_code != 0 || counts_success)
+    fn earlier(&self, report: &Report) -> Option<&Report> {
+        let mut reports = self.before.containers.iter().map(|container| &container.report);
+        reports.find(|earlier| earlier.id == report.id)
+    }
+
+    /// Whether a container has run since this command began.
+    fn has_run(&self, container: &ContainerView) -> bool {
+        self.earlier(&container.report).is_none_or(|earlier| {
+            earlier.phase.is_alive() || earlier.started_at != container.report.started_at
         })
     }
 
-    async fn stop(&self, exited: &ContainerView, console: &mut Console<'_>) -> Result<u8> {
+    /// The code with which a container has ended by itself.
+    fn exit_code(&self, ContainerView { instance, report, .. }: &ContainerView) -> Option<i64> {
+        if report.order != instance.order {
+            return None;
+        }
+        if matches!(report.phase, Phase::Exited | Phase::Restarting) {
+            return Some(report.exit_code);
+        }
+
+        // The Engine may have restarted it between two reports.
+        let earlier = self.earlier(report).and_then(|earlier| earlier.last_exit);
+        report.last_exit.filter(|exit| Some(*exit) != earlier).map(|exit| exit.code)
+    }
+
+    /// A job counts only if it has just run. It never counts for a service that waits for it and whose result is asked
+    /// for, because there would be no result.
+    fn counts_success(&self, view: &ProjectView, container: &ContainerView) -> bool {
+        let service = &container.instance.service;
+        !view.project.is_job(service)
+            || self.exit_code_from == Some(service)
+            || self.has_run(container) && !self.prerequisites.contains(service)
+    }
+
+    /// The first exit that counts, among the containers that `is_candidate` accepts.
+    fn find_exit(
+        &self,
+        view: &ProjectView,
+        is_candidate: impl Fn(&ContainerView) -> bool,
+    ) -> Option<Cause> {
+        let at = self.at?;
+        let exits = self.started(view).filter_map(|container| {
+            let code = self.exit_code(container)?;
+            let counts = code != 0 || at == Exits::All && self.counts_success(view, container);
+            (counts && is_candidate(container)).then_some((container, code))
+        });
+
+        // Times have whole seconds. Within one, a failure must not hide behind a success.
+        let (container, code) = exits.min_by_key(|(container, code)| {
+            (container.report.last_exit.map_or(u64::MAX, |exit| exit.at), *code == 0)
+        })?;
+        Some(Cause { service: container.instance.service.clone(), code })
+    }
+
+    /// Stops the services, and returns the exit code.
+    pub(super) async fn stop(&self, cause: &Cause, console: &mut Console<'_>) -> Result<u8> {
         let Launch { invocation, fleet, project, .. } = *self.launch;
         let style = match invocation.progress() {
             ProgressStyle::Json => ProgressStyle::Json,
@@ -103,18 +176,19 @@ impl Abort<'_> {
             return Ok(FAILED);
         };
 
-        let code_of =
-            |container: &ContainerView| u8::try_from(container.report.exit_code).unwrap_or(FAILED);
-        let code = match self.exit_code_from.filter(|service| **service != exited.instance.service)
-        {
-            None => code_of(exited),
+        let code = match self.exit_code_from.filter(|service| **service != cause.service) {
+            None => byte_of(cause.code),
             Some(service) => {
-                // A container that has never run has the code 0 too.
+                // A container that has never run has the code 0 too, and the code of an earlier run is no result.
                 let mut all = ending.view.iter().flat_map(|view| &view.containers);
-                let own = all.find(|own| {
-                    own.instance.service == *service && own.report.phase == Phase::Exited
+                let found = all.find(|container| {
+                    container.instance.service == *service
+                        && container.report.phase == Phase::Exited
+                        && self.has_run(container)
                 });
-                own.map_or(code_of(exited).max(FAILED), code_of)
+                found.map_or(byte_of(cause.code).max(FAILED), |found| {
+                    byte_of(found.report.exit_code)
+                })
             }
         };
         Ok(if code == DONE { ending.code } else { code })
@@ -130,4 +204,8 @@ impl Abort<'_> {
             sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+fn byte_of(code: i64) -> u8 {
+    u8::try_from(code).unwrap_or(FAILED)
 }

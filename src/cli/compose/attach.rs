@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow};
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::query_parameters::{
@@ -24,25 +24,18 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
-};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use super::containers::engine_error;
+use super::frames::{CHUNK_BYTES, Frames};
 use super::terminal::{self, RawMode, Streams};
 
 /// How long an Engine may take to note an exit after the output has ended. If a command with a terminal
 /// still runs then, the user has detached with Ctrl-P Ctrl-Q.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 const EXIT_POLL: Duration = Duration::from_millis(20);
-
-/// How much output is read at once, in bytes.
-const CHUNK_BYTES: usize = 64 << 10;
-
-/// The number of standard error in the header of a frame.
-const STDERR: u8 = 2;
 
 /// A process in a container.
 pub(super) struct Process<'a> {
@@ -172,7 +165,7 @@ impl Process<'_> {
         }
     }
 
-    /// Opens the output of a container for [`read_output`]. It begins with what the container writes next.
+    /// Opens the output of a container. It begins with what the container writes next.
     pub(super) async fn open_output(&self) -> Result<Box<dyn AsyncRead + Unpin>> {
         let path = format!("/containers/{}/attach?stream=1&stdout=1&stderr=1", self.id);
         Ok(Box::new(self.hijack(&path, String::new()).await?))
@@ -267,40 +260,22 @@ async fn copy_output(
     has_terminal: bool,
     console: &mut Console<'_>,
 ) -> Result<()> {
-    let write = |is_error: bool, bytes: &[u8]| {
-        let out = if is_error { &mut *console.err } else { &mut *console.out };
-        out.write_all(bytes)?;
-        Ok(out.flush()?)
-    };
-    read_output(reader, has_terminal, write).await
-}
-
-/// Passes each part of the output to `write`, after whether it is of standard error. Without a terminal, the output
-/// comes in frames: a stream's number, three zeros, a length, and the bytes.
-pub(super) async fn read_output(
-    reader: impl AsyncRead + Unpin,
-    has_terminal: bool,
-    mut write: impl FnMut(bool, &[u8]) -> Result<()>,
-) -> Result<()> {
     let mut reader = BufReader::with_capacity(CHUNK_BYTES, reader);
-    while !reader.fill_buf().await?.is_empty() {
-        let (is_error, mut rest) = if has_terminal {
-            (false, reader.buffer().len())
-        } else {
-            (reader.read_u32().await?.to_be_bytes()[0] >= STDERR, reader.read_u32().await? as usize)
-        };
-        while rest > 0 {
-            let bytes = reader.fill_buf().await?;
-            let count = bytes.len().min(rest);
-            if count == 0 {
-                bail!("the output of the command was cut off");
-            }
-            write(is_error, &bytes[..count])?;
-            reader.consume(count);
-            rest -= count;
+    let mut frames = Frames::new(has_terminal);
+    loop {
+        let chunk = reader.fill_buf().await?;
+        let length = chunk.len();
+        if length == 0 {
+            return frames.finish();
         }
+
+        frames.decode(chunk, |is_error, bytes| {
+            let out = if is_error { &mut *console.err } else { &mut *console.out };
+            out.write_all(bytes)?;
+            Ok(out.flush()?)
+        })?;
+        reader.consume(length);
     }
-    Ok(())
 }
 
 /// The signals that would end this process, and leave its terminal in raw mode.

@@ -1,30 +1,25 @@
-//! `up` in the foreground: shows the logs from the first start on, and may stop the project when a container exits.
+//! `up` in the foreground: deploys, shows the output of the containers, and may stop the project when one exits.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
 use cli_base::console::{Console, DONE, FAILED};
-use cli_base::moment;
 use compose::Project;
 use deploy::{ChangeRequest, DeployError};
 use fleet_types::api::ProjectView;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
-use super::abort::{Abort, Exits};
-use super::containers::Selection;
+use super::abort::{Abort, Cause, Exits};
 use super::invocation::ProgressStyle;
-use super::log_printer::Style;
-use super::log_reader::Range;
-use super::logs::{Deploying, LogOptions, follow};
-use super::progress::{GOES_ON, INTERRUPTED};
+use super::log_printer::{Printer, Style};
+use super::output::{Session, Spool};
+use super::progress::{Ending, GOES_ON, INTERRUPTED};
 use super::up::Launch;
 
-/// How long the logs may go on after the project was stopped.
-const LAST_LINES_MAX: Duration = Duration::from_secs(30);
+/// How long the command waits after Ctrl-C for the last lines of containers that have exited.
+const LAST_LINES_MAX: Duration = Duration::from_secs(2);
 
 /// The flags of `up` in the foreground. Those for the look of logs are accepted anywhere, because tools always send them.
 #[derive(Debug, Default, clap::Args)]
@@ -59,16 +54,30 @@ pub(super) struct Attached {
     timestamps: bool,
 }
 
-/// A stream to which both the progress and the logs write.
-struct Shared<'a, 'w>(&'a RefCell<&'w mut dyn Write>);
+/// Counts SIGINT and SIGTERM. The first one ends the command when all is printed, and the second one at once.
+struct Interruptions {
+    interrupt: Signal,
+    terminate: Signal,
+    count: u32,
+}
 
-impl Write for Shared<'_, '_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.borrow_mut().write(bytes)
+impl Interruptions {
+    fn catch() -> Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            count: 0,
+        })
     }
 
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.borrow_mut().flush()
+    async fn until(&mut self, count: u32) {
+        while self.count < count {
+            tokio::select! {
+                _ = self.interrupt.recv() => {}
+                _ = self.terminate.recv() => {}
+            }
+            self.count += 1;
+        }
     }
 }
 
@@ -79,7 +88,8 @@ impl Attached {
         unknown.map_or(Ok(()), |name| Err(DeployError::NoSuchService { service: name.clone() }))
     }
 
-    /// Deploys the services, and shows their logs until all containers have ended, or one has that ends the project.
+    /// Deploys the services, and shows their output until all containers have ended, or one has that ends the project.
+    /// It writes to the streams of this process by itself, because a write to a console blocks.
     pub(super) async fn run(
         &self,
         launch: &Launch<'_>,
@@ -87,68 +97,50 @@ impl Attached {
         named: &[String],
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let Launch { invocation, fleet, project, snapshot } = *launch;
+        let Launch { invocation, project, snapshot, .. } = *launch;
+        console.flush()?;
+        let spool = Spool::start()?;
+        let [mut out, mut err] = spool.streams();
+        let mut for_containers = Console::new(&mut out, &mut err);
+        let [mut out, mut err] = spool.streams();
+        let mut for_progress = Console::new(&mut out, &mut err);
+
+        let style = Style {
+            has_colours: invocation.has_colours() && !self.no_color,
+            has_prefix: !self.no_log_prefix,
+            has_timestamps: self.timestamps,
+        };
+        let shown = self.shown_services(project, named);
+        let mut printer = Printer::new(&mut for_containers, &project.name, style);
+        // The first line may come before the other containers exist.
+        first_names(project, &shown).for_each(|name| printer.add_name(&name));
+
         let before = ProjectView {
             name: project.name.clone(),
             ..snapshot.stored.clone().unwrap_or_default()
         };
-        let deploying = Deploying::new(&before);
-        let options = LogOptions {
-            deploying: Some(&deploying),
-            selection: Selection {
-                services: self.shown_services(project, named),
-                ..Selection::default()
-            },
-            range: Range { since: Some(moment::now()), ..Range::default() },
-            style: Style {
-                has_colours: invocation.has_colours() && !self.no_color,
-                has_prefix: !self.no_log_prefix,
-                has_timestamps: self.timestamps,
-            },
-        };
-        // Lines that are drawn anew would overwrite the logs.
-        let style = match invocation.progress() {
-            ProgressStyle::Tty => ProgressStyle::Plain,
-            style => style,
-        };
-
-        let out = RefCell::new(&mut *console.out as &mut dyn Write);
-        let err = RefCell::new(&mut *console.err as &mut dyn Write);
-        let [mut for_logs, mut for_progress] = [(), ()].map(|()| (Shared(&out), Shared(&err)));
-        let mut log_console = Console::new(&mut for_logs.0, &mut for_logs.1);
-        let mut progress_console = Console::new(&mut for_progress.0, &mut for_progress.1);
-        let mut logs = Box::pin(follow(fleet, before, &options, &mut log_console));
-        let ending = tokio::select! {
-            ending = Box::pin(launch.run(request, style, &mut progress_console)) => ending?,
-            failed = &mut logs => return failed.map(|()| FAILED),
-        };
-        let Some(view) = ending.view else { return Ok(ending.code) };
-        let abort = self.abort(launch, named, &options.selection);
-        if ending.code != DONE {
-            return Ok(Box::pin(abort.after_failure(&view, &mut progress_console))
-                .await?
-                .max(FAILED));
-        }
-        deploying.end();
-
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let both = async {
-            let mut aborting = Box::pin(abort.run(view, &mut progress_console));
-            let code = tokio::select! {
-                code = &mut aborting => code?,
-                ended = &mut logs => return ended.and(aborting.await).map(|code| code.unwrap_or(DONE)),
-            };
-            let Some(code) = code else { return logs.await.map(|()| DONE) };
-            // The log of a container on a host that is down has no end.
-            timeout(LAST_LINES_MAX, logs).await.unwrap_or(Ok(())).map(|()| code)
-        };
+        let abort = self.abort(launch, &before, named, &shown);
+        let session = Session::new(snapshot, &before, &shown, printer, &spool);
+        let mut printing = Box::pin(session.run());
         tokio::select! {
-            ended = both => return ended,
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
+            Err(error) = &mut printing => return Err(error),
+            () = session.until_prepared() => {}
         }
-        invocation.remark(GOES_ON, &mut progress_console).map(|()| INTERRUPTED)
+
+        let mut interruptions = Interruptions::catch()?;
+        let foreground = Foreground { session: &session, abort: &abort };
+        let code = tokio::select! {
+            Err(error) = printing => Err(error),
+            code = Box::pin(foreground.run(request, &mut interruptions, &mut for_progress)) => code,
+        };
+
+        // This also releases the output that the session holds back.
+        drop(session);
+        tokio::select! {
+            flushed = spool.flush() => flushed?,
+            () = interruptions.until(2) => return Ok(INTERRUPTED),
+        }
+        code
     }
 
     fn shown_services(&self, project: &Project, named: &[String]) -> Vec<String> {
@@ -169,8 +161,9 @@ impl Attached {
     fn abort<'a>(
         &'a self,
         launch: &'a Launch<'a>,
+        before: &'a ProjectView,
         named: &[String],
-        shown: &Selection,
+        shown: &[String],
     ) -> Abort<'a> {
         let at = if self.abort_on_container_exit
             || self.exit_code_from.is_some() && !self.abort_on_container_failure
@@ -179,19 +172,107 @@ impl Attached {
         } else {
             self.abort_on_container_failure.then_some(Exits::Failures)
         };
-        let watched = if named.is_empty() { &shown.services } else { named };
+        let watched = if named.is_empty() { shown } else { named };
         let watched: BTreeSet<_> = watched.iter().chain(&self.exit_code_from).cloned().collect();
         let stopped = launch
             .project
             .services
             .keys()
             .filter(|name| named.is_empty() || watched.contains(*name));
+        let mut prerequisites = BTreeSet::new();
+        if let Some(service) = &self.exit_code_from
+            && let Ok(reached) = launch.project.select(std::slice::from_ref(service), true)
+        {
+            prerequisites.extend(reached.services.into_keys().filter(|name| name != service));
+        }
         Abort {
             launch,
+            before,
+            prerequisites,
             at,
             stopped: stopped.cloned().collect(),
             watched,
             exit_code_from: self.exit_code_from.as_ref(),
         }
+    }
+}
+
+/// The name of the first container of each shown service.
+fn first_names(project: &Project, shown: &[String]) -> impl Iterator<Item = String> {
+    let services = project.services.iter().filter(|(name, _)| shown.contains(name));
+    services.map(|(name, service)| match service.container_name.as_str() {
+        "" => format!("{}-{name}-1", project.name),
+        own => own.to_owned(),
+    })
+}
+
+/// The steps of the command, beside which the session prints.
+struct Foreground<'f, 's, 'a> {
+    session: &'f Session<'s>,
+    abort: &'f Abort<'a>,
+}
+
+impl Foreground<'_, '_, '_> {
+    async fn run(
+        &self,
+        request: ChangeRequest,
+        interruptions: &mut Interruptions,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let Self { session, abort } = *self;
+        let invocation = abort.launch.invocation;
+        // Lines that are drawn anew would overwrite the output.
+        let style = match invocation.progress() {
+            ProgressStyle::Tty => ProgressStyle::Plain,
+            style => style,
+        };
+        let deployed = tokio::select! {
+            ending = Box::pin(abort.launch.run(request, style, console)) => Ok(ending?),
+            cause = abort.during_deployment(session.views()) => Err(cause),
+        };
+
+        // The deployment has reported a Ctrl-C by itself.
+        if let Ok(Ending { view: None, code, .. }) = deployed {
+            drop(timeout(LAST_LINES_MAX, session.catch_up()).await);
+            return Ok(code);
+        }
+
+        tokio::select! {
+            code = Box::pin(self.conclude(deployed, console)) => return code,
+            () = interruptions.until(1) => {}
+        }
+        drop(timeout(LAST_LINES_MAX, session.catch_up()).await);
+        invocation.remark(GOES_ON, console).map(|()| INTERRUPTED)
+    }
+
+    /// Does what follows the deployment, or the exit that has cut it short.
+    async fn conclude(
+        &self,
+        deployed: Result<Ending, Cause>,
+        console: &mut Console<'_>,
+    ) -> Result<u8> {
+        let Self { session, abort } = *self;
+        let code = match deployed {
+            Err(cause) => Box::pin(abort.stop(&cause, console)).await?,
+            Ok(Ending { code, view, .. }) => {
+                let view = view.unwrap_or_default();
+                session.end_deployment(view.clone());
+                if code != DONE {
+                    Box::pin(abort.after_failure(&view, console)).await?.max(FAILED)
+                } else if let Some(code) = Box::pin(abort.run(view, console)).await? {
+                    code
+                } else {
+                    session.until_over().await;
+                    return Ok(DONE);
+                }
+            }
+        };
+
+        // Only a view from after the stop shows whose last lines are due.
+        if let Ok(Some(view)) = abort.launch.fleet.project(&abort.before.name).await {
+            session.end_deployment(view);
+        }
+        session.catch_up().await;
+        Ok(code)
     }
 }

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use cli_base::columns::printable;
 use cli_base::console::Console;
 use fleet_types::api::ContainerView;
+use jiff::Timestamp;
 
 /// The colours of containers, as parameters of ANSI's sequence. Red would look like an error.
 const COLOURS: [&str; 10] = ["36", "33", "32", "35", "34", "36;1", "33;1", "32;1", "35;1", "34;1"];
@@ -47,6 +48,8 @@ pub(super) struct Printer<'a, 'c> {
     /// The colour of each name. A replacement keeps that of its predecessor.
     colours: BTreeMap<String, &'static str>,
     width: usize,
+    /// The name of the last line, and its prefix.
+    prefix: Option<(String, String)>,
     /// `None` while lines are printed at once.
     held: Option<Vec<HeldLine>>,
     held_bytes: usize,
@@ -63,6 +66,7 @@ impl<'a, 'c> Printer<'a, 'c> {
             style,
             colours: BTreeMap::new(),
             width: 0,
+            prefix: None,
             held: None,
             held_bytes: 0,
             batch: Vec::new(),
@@ -94,6 +98,7 @@ impl<'a, 'c> Printer<'a, 'c> {
         let colour = COLOURS[self.colours.len() % COLOURS.len()];
         self.colours.entry(name.to_owned()).or_insert(colour);
         self.width = self.width.max(self.short(name).len() + 1);
+        self.prefix = None;
     }
 
     fn short<'n>(&self, name: &'n str) -> &'n str {
@@ -113,9 +118,10 @@ impl<'a, 'c> Printer<'a, 'c> {
         self.flush()
     }
 
-    /// Whether [`Self::add_line`] uses the time.
-    pub(super) fn needs_times(&self) -> bool {
-        self.style.has_timestamps || self.held.is_some()
+    /// A time for [`Self::add_line`]; empty if that doesn't use it.
+    pub(super) fn time_text(&self, time: Timestamp) -> String {
+        let is_used = self.style.has_timestamps || self.held.is_some();
+        if is_used { format!("{time:.9}") } else { String::new() }
     }
 
     /// The same as [`Self::line`], but the line may wait for [`Self::flush`].
@@ -145,8 +151,7 @@ impl<'a, 'c> Printer<'a, 'c> {
             self.is_batch_of_errors = is_error;
         }
         if self.style.has_prefix {
-            let prefix = self.coloured(name, format!("{:1$} | ", self.short(name), self.width));
-            self.batch.extend_from_slice(prefix.as_bytes());
+            self.add_prefix(name);
         }
         if self.style.has_timestamps {
             self.batch.extend_from_slice(time.as_bytes());
@@ -155,6 +160,16 @@ impl<'a, 'c> Printer<'a, 'c> {
         self.batch.extend_from_slice(text);
         self.batch.push(b'\n');
         Ok(())
+    }
+
+    fn add_prefix(&mut self, name: &str) {
+        let last = self.prefix.take().filter(|(last, _)| last == name);
+        let prefix = last.unwrap_or_else(|| {
+            let padded = format!("{:1$} | ", self.short(name), self.width);
+            (name.to_owned(), self.coloured(name, padded))
+        });
+        self.batch.extend_from_slice(prefix.1.as_bytes());
+        self.prefix = Some(prefix);
     }
 
     pub(super) fn flush(&mut self) -> Result<()> {
@@ -166,6 +181,7 @@ impl<'a, 'c> Printer<'a, 'c> {
     }
 
     pub(super) fn exit(&mut self, name: &str, code: i64, restarts: bool) -> Result<()> {
+        self.flush()?;
         let more = if restarts { " (restarting)" } else { "" };
         let text = format!("{} exited with code {code}{more}", self.short(name));
         let line = self.coloured(name, printable(&text).collect());

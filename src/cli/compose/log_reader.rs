@@ -6,7 +6,6 @@ use anyhow::Result;
 use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::errors::Error::DockerResponseServerError;
-use bollard::models::ContainerStateStatusEnum;
 use bollard::query_parameters::LogsOptions;
 use cli_base::moment;
 use deploy::Fleet;
@@ -17,13 +16,9 @@ use fleet_types::api::ContainerView;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 
-use super::attach::{Process, read_output};
 use super::containers::{engine_error, host_is_down, is_missing};
+use super::log_lines::Lines;
 use super::log_printer::Printer;
-use super::terminal::Streams;
-
-/// A longer line is printed in parts, in bytes.
-const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// Which lines of a log are read.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +40,7 @@ impl Range {
     }
 
     /// The Engine gets whole seconds, so it may send a little more than the range. It takes 0 for no limit.
-    fn options(self, follow: bool) -> LogsOptions {
+    pub(super) fn options(self, follow: bool) -> LogsOptions {
         let seconds = |seconds: i64| i32::try_from(seconds.max(1)).unwrap_or(i32::MAX);
         LogsOptions {
             follow,
@@ -72,8 +67,6 @@ pub(super) struct Cursor {
     tail: Option<u64>,
     /// Whether the log driver keeps no log that the Engine can read.
     is_unreadable: bool,
-    /// Whether a reader has attached to the container in place of that.
-    has_attached: bool,
     /// Why the last reader has failed.
     pub(super) problem: Option<String>,
 }
@@ -96,8 +89,6 @@ impl Cursor {
 /// Why a reader has stopped early.
 enum Failure {
     Engine(bollard::errors::Error),
-    /// The stream from a container without a log has failed.
-    Stream(anyhow::Error),
     HostIsDown,
     /// The output is closed, which ends the command.
     Output(anyhow::Error),
@@ -115,8 +106,6 @@ pub(super) struct Reader<'a, 'p, 'c> {
     pub(super) printer: &'a RefCell<Printer<'p, 'c>>,
     /// Whether it reads until the container stops.
     pub(super) follows: bool,
-    /// Whether it attaches to a container that has no log, and prints its standard error on that of this process.
-    pub(super) attaches: bool,
 }
 
 impl Reader<'_, '_, '_> {
@@ -139,9 +128,6 @@ impl Reader<'_, '_, '_> {
             }
             Err(Failure::Engine(error)) => {
                 Some(format!("can't read the log of {name} on {host}: {}", engine_error(error)))
-            }
-            Err(Failure::Stream(error)) => {
-                Some(format!("can't read the output of {name} on {host}: {error}"))
             }
             Err(Failure::HostIsDown) => Some(host_is_down(&self.container).to_string()),
             Err(Failure::Output(error)) => return Err(error),
@@ -168,14 +154,7 @@ impl Reader<'_, '_, '_> {
             tail = None;
         }
         let since = range.since.max(cursor.last);
-        match self.copy(&engine, Range { since, tail, ..range }, cursor).await {
-            Err(Failure::Engine(DockerResponseServerError { status_code: 501, .. }))
-                if self.attaches =>
-            {
-                Box::pin(self.attach(&engine, cursor)).await?;
-            }
-            copied => copied?,
-        }
+        self.copy(&engine, Range { since, tail, ..range }, cursor).await?;
         if self.follows {
             let state = engine.inspect_container(&report.id, None).await?.state.unwrap_or_default();
             let restarts = state.restarting == Some(true);
@@ -199,8 +178,7 @@ impl Reader<'_, '_, '_> {
     ) -> Result<(), Failure> {
         let printed = cursor.last;
         let mut log = engine.logs(&self.container.report.id, Some(range.options(self.follows)));
-        // The beginnings of long lines, of standard output and standard error.
-        let mut begun = [Vec::new(), Vec::new()];
+        let mut lines = Lines::default();
         let mut time = Timestamp::UNIX_EPOCH;
         let ended = loop {
             // Lines are gathered only while more are at hand.
@@ -220,73 +198,17 @@ impl Reader<'_, '_, '_> {
             }
             cursor.last = cursor.last.max(Some(time));
             let is_error = matches!(part, LogOutput::StdErr { .. });
-            self.print_lines(time, &mut begun, text, is_error).map_err(Failure::Output)?;
+            lines.add(is_error, text, |_, line| self.print(time, line)).map_err(Failure::Output)?;
         };
-        self.print_rest(time, &begun)?;
+        lines.finish(|_, line| self.print(time, line)).map_err(Failure::Output)?;
+        self.printer.borrow_mut().flush().map_err(Failure::Output)?;
         Ok(ended.map(drop)?)
     }
 
-    /// Prints what a container writes from now on, until it exits.
-    async fn attach(&self, engine: &Docker, cursor: &mut Cursor) -> Result<(), Failure> {
-        let ContainerView { name, host, report, .. } = &self.container;
-        if !std::mem::replace(&mut cursor.has_attached, true) {
-            let warning = format!("{name} keeps no log, so its output until now is missing");
-            self.printer.borrow_mut().warn(warning).map_err(Failure::Output)?;
-        }
-        let streams = Streams { has_terminal: false, has_input: false };
-        let output =
-            Process { fleet: self.fleet, host, id: &report.id, streams }.open_output().await;
-        // The stream of a container that has exited would stay open until its next start.
-        let found = engine.inspect_container(&report.id, None).await?;
-        if found.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::RUNNING) {
-            return Ok(());
-        }
-        let has_terminal = found.config.and_then(|config| config.tty) == Some(true);
-        let mut begun = [Vec::new(), Vec::new()];
-        let mut is_closed = false;
-        let print = |is_error: bool, text: &[u8]| {
-            let printed = self
-                .print_lines(moment::now(), &mut begun, text, is_error)
-                .and_then(|()| self.printer.borrow_mut().flush());
-            is_closed = printed.is_err();
-            printed
-        };
-        let ended = read_output(output.map_err(Failure::Stream)?, has_terminal, print).await;
-        self.print_rest(moment::now(), &begun)?;
-        ended.map_err(if is_closed { Failure::Output } else { Failure::Stream })
-    }
-
-    /// Adds text to the line that has begun in its stream, and prints the lines that are complete then.
-    fn print_lines(
-        &self,
-        time: Timestamp,
-        begun: &mut [Vec<u8>; 2],
-        text: &[u8],
-        is_error: bool,
-    ) -> Result<()> {
-        let line = &mut begun[usize::from(is_error)];
-        for piece in text.split_inclusive(|byte| *byte == b'\n') {
-            line.extend_from_slice(piece);
-            if line.pop_if(|last| *last == b'\n').is_some() || line.len() >= LINE_BYTES_MAX {
-                self.print(time, line, is_error)?;
-                line.clear();
-            }
-        }
-        Ok(())
-    }
-
-    fn print_rest(&self, time: Timestamp, begun: &[Vec<u8>; 2]) -> Result<(), Failure> {
-        for (line, is_error) in begun.iter().zip([false, true]) {
-            if !line.is_empty() {
-                self.print(time, line, is_error).map_err(Failure::Output)?;
-            }
-        }
-        self.printer.borrow_mut().flush().map_err(Failure::Output)
-    }
-
-    fn print(&self, time: Timestamp, text: &[u8], is_error: bool) -> Result<()> {
+    /// As in Docker Compose, both streams of a log go to standard output.
+    fn print(&self, time: Timestamp, text: &[u8]) -> Result<()> {
         let mut printer = self.printer.borrow_mut();
-        let time = if printer.needs_times() { format!("{time:.9}") } else { String::new() };
-        printer.add_line(&self.container.name, &time, text, is_error && self.attaches)
+        let time = printer.time_text(time);
+        printer.add_line(&self.container.name, &time, text, false)
     }
 }

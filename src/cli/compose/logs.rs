@@ -19,7 +19,6 @@ use fleet_types::api::{ContainerView, ProjectView};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
-use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::containers::{Selection, not_deployed, view_or_empty};
@@ -117,7 +116,6 @@ impl Logs {
             self.services
         };
         let mut options = LogOptions {
-            deploying: None,
             selection: Selection { services, index, has_one_offs: false },
             range: Range { since: self.since, until: self.until, tail },
             style: Style {
@@ -129,10 +127,12 @@ impl Logs {
         if index.is_some() && !self.all {
             options.selection.existing(&view)?;
         }
-        if self.follow && !self.all {
-            return follow(&fleet, view, &options, console).await.map(|()| DONE);
-        }
         let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
+        if self.follow && !self.all {
+            return follow_from(&fleet, view, &options, printer, Cursors::new())
+                .await
+                .map(|()| DONE);
+        }
         let cursors = if self.all {
             Box::pin(show_all(&fleet, &view, &options, printer)).await?
         } else {
@@ -162,72 +162,24 @@ fn attached_services(invocation: &Invocation, view: &ProjectView) -> Vec<String>
 }
 
 /// Which lines are shown, and how.
-pub(super) struct LogOptions<'a> {
-    pub(super) selection: Selection,
-    pub(super) range: Range,
-    pub(super) style: Style,
-    /// Set by `up`, which also reads a container without a log, and keeps standard error apart.
-    pub(super) deploying: Option<&'a Deploying>,
-}
-
-/// The deployment whose logs `up` shows.
-pub(super) struct Deploying {
-    /// When each container had last started before it, by its id.
-    earlier_starts: BTreeMap<String, String>,
-    earlier_revision: u64,
-    has_ended: watch::Sender<bool>,
-}
-
-impl Deploying {
-    pub(super) fn new(before: &ProjectView) -> Self {
-        let reports = before.containers.iter().map(|container| &container.report);
-        Self {
-            earlier_starts: reports
-                .map(|report| (report.id.clone(), report.started_at.clone()))
-                .collect(),
-            earlier_revision: before.project.revision,
-            has_ended: watch::Sender::new(false),
-        }
-    }
-
-    pub(super) fn end(&self) {
-        self.has_ended.send_replace(true);
-    }
-
-    fn is_running(&self) -> bool {
-        !*self.has_ended.borrow()
-    }
-
-    /// Whether a container has been started by the deployment or stays. The exits of the others would mislead.
-    fn shows(&self, view: &ProjectView, container: &ContainerView) -> bool {
-        let report = &container.report;
-        let service = view.project.services.get(&container.instance.service);
-        let stays = view.project.revision > self.earlier_revision
-            && service.is_some_and(|own| !own.is_changing());
-        let has_started = report.phase != Phase::Created
-            && self.earlier_starts.get(&report.id) != Some(&report.started_at);
-        has_started || stays && report.phase.is_alive()
-    }
+struct LogOptions {
+    selection: Selection,
+    range: Range,
+    style: Style,
 }
 
 /// Prints what the containers have written so far.
 async fn show(
     fleet: &Fleet,
     view: &ProjectView,
-    options: &LogOptions<'_>,
+    options: &LogOptions,
     printer: &RefCell<Printer<'_, '_>>,
 ) -> Result<Cursors> {
     let mut containers = options.selection.of(view);
     containers.retain(|container| !container.report.id.is_empty());
     printer.borrow_mut().make_room(&containers);
     let read = |container: &ContainerView| {
-        let reader = Reader {
-            fleet,
-            container: container.clone(),
-            printer,
-            follows: false,
-            attaches: false,
-        };
+        let reader = Reader { fleet, container: container.clone(), printer, follows: false };
         let (id, reading) = (key(container), reader.run(options.range, Cursor::default()));
         async move { (id, reading.await) }
     };
@@ -243,7 +195,7 @@ async fn show(
 async fn show_all(
     fleet: &Fleet,
     view: &ProjectView,
-    options: &LogOptions<'_>,
+    options: &LogOptions,
     printer: &RefCell<Printer<'_, '_>>,
 ) -> Result<Cursors> {
     printer.borrow_mut().hold();
@@ -262,21 +214,11 @@ fn key(container: &ContainerView) -> (String, String) {
 }
 
 /// Prints the output of the containers until all have stopped for good, or the project is gone. Trouble with
-/// a host or the server is reported, and ends nothing. The future may be dropped at any time.
-pub(super) async fn follow(
-    fleet: &Fleet,
-    view: ProjectView,
-    options: &LogOptions<'_>,
-    console: &mut Console<'_>,
-) -> Result<()> {
-    let printer = &RefCell::new(Printer::new(console, &view.name, options.style));
-    follow_from(fleet, view, options, printer, Cursors::new()).await
-}
-
+/// a host or the server is reported, and ends nothing.
 async fn follow_from(
     fleet: &Fleet,
     mut view: ProjectView,
-    options: &LogOptions<'_>,
+    options: &LogOptions,
     printer: &RefCell<Printer<'_, '_>>,
     mut cursors: Cursors,
 ) -> Result<()> {
@@ -284,40 +226,24 @@ async fn follow_from(
     let mut readers = FuturesUnordered::new();
     let (mut range, mut is_gone) = (options.range, false);
     loop {
-        let deploying = options.deploying.filter(|deploying| deploying.is_running());
         let containers = options.selection.of(&view);
         printer.borrow_mut().make_room(&containers);
         cursors.retain(|id, cursor| {
             cursor.is_none() || containers.iter().any(|other| key(other) == *id)
         });
         for container in containers.iter().filter(|container| !container.report.id.is_empty()) {
-            if deploying.is_some_and(|deploying| !deploying.shows(&view, container)) {
-                continue;
-            }
-            // All lines of a new container are due, whatever the clock of its host says.
-            let is_new = options
-                .deploying
-                .is_some_and(|own| !own.earlier_starts.contains_key(&container.report.id));
-            let range = Range { since: range.since.filter(|_| !is_new), ..range };
             let id = key(container);
             let slot = cursors.entry(id.clone()).or_insert_with(|| Some(Cursor::default()));
             if let Some(cursor) = slot.take_if(|cursor| cursor.may_have_more(container, range)) {
                 let container = (*container).clone();
-                let reading = Reader {
-                    fleet,
-                    container,
-                    printer,
-                    follows: true,
-                    attaches: options.deploying.is_some(),
-                }
-                .run(range, cursor);
+                let reading =
+                    Reader { fleet, container, printer, follows: true }.run(range, cursor);
                 readers.push(async move { (id, reading.await) });
             }
         }
         // All lines of a later container are new.
         range.tail = None;
-        let is_over = deploying.is_none()
-            && (is_gone || range.is_past() || is_at_rest(&view, &options.selection));
+        let is_over = is_gone || range.is_past() || is_at_rest(&view, &options.selection);
         if is_over && readers.is_empty() {
             return Ok(());
         }
@@ -325,7 +251,6 @@ async fn follow_from(
         let next = loop {
             tokio::select! {
                 next = &mut next => break next?,
-                Some(()) = end_of(deploying) => break next_view(fleet, &name, 0, printer).await?,
                 Some((id, cursor)) = readers.next() => {
                     cursors.insert(id, Some(cursor?));
                     if is_over && readers.is_empty() {
@@ -340,12 +265,8 @@ async fn follow_from(
     }
 }
 
-async fn end_of(deploying: Option<&Deploying>) -> Option<()> {
-    deploying?.has_ended.subscribe().wait_for(|has_ended| *has_ended).await.ok().map(drop)
-}
-
 /// Whether no container runs, or is going to.
-fn is_at_rest(view: &ProjectView, selection: &Selection) -> bool {
+pub(super) fn is_at_rest(view: &ProjectView, selection: &Selection) -> bool {
     let has_ended = |container: &&ContainerView| {
         container.is_host_up
             && container.report.order == container.instance.order
@@ -361,7 +282,7 @@ fn is_at_rest(view: &ProjectView, selection: &Selection) -> bool {
 }
 
 /// Waits for a later view than that with `index`, however long the server is away.
-async fn next_view(
+pub(super) async fn next_view(
     fleet: &Fleet,
     name: &str,
     index: u64,

@@ -110,6 +110,7 @@ pub(super) fn start_host(
         files: tunnels.files(),
         logs: Some(tunnels.logs()),
         pool: Some(tunnels.pool()),
+        starts: tunnels.starts(),
         secrets: PathBuf::from(secrets),
         node_id: id.clone(),
         node_name: name.clone(),

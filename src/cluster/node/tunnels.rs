@@ -16,6 +16,7 @@ use base::model::{MemberStatus, host_port};
 use client::{Client, Collection, Lease, LeaseOptions, ServerClientOptions};
 use config::environment;
 use engines::Engines;
+use engines::starts::StartGate;
 use engines::tunnel::{Link, Pings, Purpose, Relay, Socket, engine_client};
 use futures::future::{BoxFuture, Shared};
 use futures::stream::FuturesUnordered;
@@ -155,6 +156,11 @@ impl Tunnels {
     /// What keeps the logs of the containers that this host has removed.
     pub(super) fn logs(&self) -> LogKeeper {
         self.0.logs.clone()
+    }
+
+    /// What lets `up` attach to a container before its start.
+    pub(super) fn starts(&self) -> StartGate {
+        self.0.keeper.starts()
     }
 
     /// What keeps the data of projects with a standby.

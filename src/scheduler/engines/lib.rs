@@ -17,6 +17,7 @@ pub mod images;
 pub mod logs;
 pub mod proxy;
 pub mod standby;
+pub mod starts;
 pub mod tunnel;
 pub mod volumes;
 

@@ -12,6 +12,7 @@ mod exit_codes;
 mod failover;
 mod files;
 mod fleet;
+mod foreground;
 mod home;
 mod images;
 mod ingress;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::fleet::{DOCKER_COMPOSE, NO_RESOLVER, Project, start_cluster};
-use super::tools;
+use super::{foreground, tools};
 use crate::docker_hosts::harness::{Engine, Host, Hosts};
 use crate::harness::{is_benchmark, setting, skip};
 
@@ -176,6 +176,8 @@ fn scripts_and_tools_work_as_with_docker_compose() {
 
     std::thread::scope(|scope| {
         scope.spawn(|| name_what_stays(h1));
+        scope.spawn(|| foreground::print_every_line_and_exit(h1));
+        scope.spawn(|| foreground::end_at_an_exit(h1));
         scope.spawn(|| tools::use_ansible(h1));
         scope.spawn(|| tools::use_python_on_whales(h1));
     });

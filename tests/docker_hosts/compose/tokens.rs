@@ -149,6 +149,7 @@ fn deploy_one_project(server: &Host, runner: &Host) {
     keep_secrets_to_the_project(&shop, server);
     shop.shell(&format!("curl -fsS 127.0.0.1:{}/hostname", super::proxy::start(&shop, "web", 80)));
     stay_in_the_project(&shop, server);
+    super::foreground::attach_with_a_token(&shop);
     shop.shell("compose --profile admin down -v");
 }
 

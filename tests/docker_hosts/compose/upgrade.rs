@@ -128,6 +128,7 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
             shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
             shop.restore_beside_older_servers(host);
             assert_newer_keys_wait(host);
+            super::foreground::print_from_an_older_host(host);
             if has_secrets {
                 host.run("portolan secret set -p shop --generate KEY");
             } else {

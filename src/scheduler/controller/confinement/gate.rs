@@ -118,6 +118,10 @@ impl Gate {
             volumes::Request::SavedLogs(query) => {
                 self.admin.has_logs(&self.scope, &query.log_id).await.map_err(io::Error::other)?
             }
+            // A subscriber can delay the starts.
+            volumes::Request::Starts(interest) => {
+                self.scope.allows(&interest.project, Access::Write)
+            }
             _ => false,
         };
         let error = if is_allowed {

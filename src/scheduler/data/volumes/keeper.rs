@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
+use engines::starts::StartGate;
 use engines::volumes::{
     BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result, Upload,
     Uploaded, UserRange, VolumeError, on_thread, receive, send,
@@ -49,6 +50,7 @@ struct Inner {
     logs: LogKeeper,
     pool: Pool,
     backups: Backups,
+    starts: StartGate,
     working: Semaphore,
     /// The volumes that data arrives in, each with its bytes so far.
     arriving: Mutex<BTreeMap<String, Arc<AtomicU64>>>,
@@ -63,6 +65,7 @@ impl Keeper {
         let (arriving, renaming) = Default::default();
         Self(Arc::new(Inner {
             backups: Backups::new(files.root(), pool.clone(), &tasks),
+            starts: StartGate::default(),
             tasks,
             files,
             logs,
@@ -71,6 +74,11 @@ impl Keeper {
             arriving,
             renaming,
         }))
+    }
+
+    /// What announces the starts of containers to the callers that have subscribed to them.
+    pub fn starts(&self) -> StartGate {
+        self.0.starts.clone()
     }
 
     /// Returns the caller's end of a new stream for one request.
@@ -98,6 +106,7 @@ impl Keeper {
                 served.map_err(|error| VolumeError(error.text))
             }
             Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
+            Ok(Request::Starts(interest)) => self.0.starts.serve(interest, input, output).await,
             Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
@@ -203,6 +212,7 @@ impl Keeper {
             Request::Pack { .. }
             | Request::Files { .. }
             | Request::SavedLogs(_)
+            | Request::Starts(_)
             | Request::Backups(_) => Err(other_answer()),
         };
         done.map(|()| Value::Null)

@@ -128,6 +128,8 @@ pub enum Request {
     SavedLogs(fleet_types::saved_logs::LogQuery),
     /// A request about backups.
     Backups(crate::backups::Request),
+    /// Subscribes to the [starts](crate::starts) of containers.
+    Starts(crate::starts::Interest),
 }
 
 /// The arguments of [`Request::Install`].

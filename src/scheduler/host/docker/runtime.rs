@@ -12,6 +12,7 @@ use bollard::query_parameters::{
     LogsOptions, RemoveContainerOptions, RemoveVolumeOptions, RenameContainerOptions,
     StopContainerOptions,
 };
+use engines::starts::{Start, StartGate};
 use engines::{found, images};
 use fleet_types::images::KeptImages;
 use fleet_types::template::{Credentials, Template};
@@ -42,6 +43,10 @@ use crate::runtime::{
 const POST_START_MAX: Duration = Duration::from_mins(5);
 /// How long a start waits until the container's names are in the store.
 const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How long a start waits for a command that attaches to the container.
+const ATTACH_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The same for a singleton. It is a small part of the time that its lease has left at least.
+const SINGLETON_ATTACH_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The Engine's default for the grace period, in seconds.
 const STOP_SECONDS: u64 = 10;
 /// How long the Engine may take to stop a container, beyond the grace period.
@@ -58,6 +63,8 @@ pub struct DockerOptions {
     pub logs: Option<LogKeeper>,
     /// What keeps the data of projects with `x-standby`. With `None`, the host can't have any.
     pub pool: Option<Pool>,
+    /// What announces starts to the commands that attach.
+    pub starts: StartGate,
     /// The folder for secrets, which should be in memory. The Engine must see it at the same path.
     pub secrets: PathBuf,
     /// The node's id.
@@ -246,6 +253,22 @@ impl Docker {
         }
     }
 
+    /// Lets each `up` that shows this container attach to it, so that it gets the first lines.
+    async fn announce_start(&self, id: &str, found: &ContainerInspectResponse) {
+        let all = found.config.as_ref().and_then(|config| config.labels.as_ref());
+        let Some((project, service)) = all.and_then(labels::compose_service) else { return };
+        let started_at = found.state.as_ref().and_then(|state| state.started_at.clone());
+        let start = Start {
+            id: id.to_owned(),
+            name: label(found, labels::INSTANCE).unwrap_or_default().to_owned(),
+            started_at: started_at.unwrap_or_default(),
+        };
+
+        let is_singleton = label(found, labels::SINGLETON) == Some("true");
+        let wait_max = if is_singleton { SINGLETON_ATTACH_WAIT_MAX } else { ATTACH_WAIT_MAX };
+        self.options.starts.announce(project, service, &start, wait_max).await;
+    }
+
     async fn wait_for_names(&self, engine: &Engine, id: &str) -> Result {
         let Some(overlay) = &self.options.overlay else { return Ok(()) };
         let networks = engine.inspect(id).await?.and_then(|found| found.network_settings?.networks);
@@ -372,6 +395,7 @@ impl Runtime for Docker {
         self.bring_files(&found, template).await?;
         join_networks(&engine, &found, template).await?;
         self.follow_store(id, Some(&found)).await;
+        self.announce_start(id, &found).await;
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));
         // A start that fails because the data has just been closed is not the container's fault.

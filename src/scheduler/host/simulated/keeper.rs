@@ -73,6 +73,7 @@ impl Keeper {
             | Request::Path { .. }
             | Request::SavedLogs(_)
             | Request::Backups(_)
+            | Request::Starts(_)
             | Request::Upload(_) => {
                 return refuse("a simulated host has no files");
             }
