@@ -11,7 +11,7 @@ use crate::harness::{has_programs, program, setting, skip};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// The files of `tests/hosts` that are no scenario: tools, shared functions, benchmarks, and what only `tests/long` runs.
-const NOT_SCENARIOS: [&str; 17] = [
+const NOT_SCENARIOS: [&str; 18] = [
     "common",
     "debian",
     "dry-run",
@@ -29,6 +29,7 @@ const NOT_SCENARIOS: [&str; 17] = [
     "standby-speed",
     "standby-fleet",
     "standby-faults",
+    "up-speed",
 ];
 
 /// The scripts that only the module `before_release` runs.
