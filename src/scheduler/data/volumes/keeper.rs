@@ -296,7 +296,12 @@ async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection
     inspection.has_standby = volume.gate().is_some();
     on_thread(move || {
         let bytes = if measures { measure(&volume.open()?)? } else { 0 };
-        Ok(Inspection { has_data: volume.has_data()?, bytes, labels: volume.labels, ..inspection })
+        Ok(Inspection {
+            has_data: volume.has_data()?,
+            bytes,
+            labels: volume.labels_for_copy(),
+            ..inspection
+        })
     })
     .await
 }

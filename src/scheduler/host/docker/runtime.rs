@@ -446,6 +446,14 @@ impl Runtime for Docker {
         self.remove_files(identity.map(String::as_str), notes.writable).await
     }
 
+    async fn remove_stray(&self, id: &str) -> Result {
+        Box::pin(self.remove_and_keep_content(id)).await
+    }
+
+    fn may_have_content(&self, volume: &str) -> bool {
+        !self.cache.lock().contents.is_empty(volume, None)
+    }
+
     async fn delete_volumes(&self, names: &BTreeSet<String>) -> Result {
         let engine = self.engine().await?;
         for name in names {
