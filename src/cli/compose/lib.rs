@@ -43,6 +43,7 @@ mod log_lines;
 mod log_printer;
 mod log_reader;
 mod logs;
+mod network_changes;
 mod one_off;
 mod output;
 mod past_events;

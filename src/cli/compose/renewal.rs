@@ -1,5 +1,5 @@
 //! What `up` removes before it deploys: containers whose anonymous volumes are renewed, and named volumes whose
-//! definitions have changed.
+//! definitions have changed. It also stops the services in a network that is replaced.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -7,13 +7,15 @@ use std::io::IsTerminal as _;
 use anyhow::{Result, bail};
 use bollard::query_parameters::ListContainersOptions;
 use cli_base::columns::shown;
-use cli_base::console::Console;
-use deploy::FleetSnapshot;
+use cli_base::console::{Console, DONE};
+use deploy::{ChangeRequest, FleetSnapshot};
 use engines::Engines as _;
 use fleet_types::api::{Change, Deployment, Manner};
 
 use super::containers::engine_error;
 use super::deployment::is_yes;
+use super::network_changes::services_to_stop;
+use super::progress::carry_out;
 use super::removal::{Steps, hosts_of_volume};
 use super::volume_changes::{Consent, Difference, differing_volumes};
 
@@ -40,6 +42,14 @@ impl Renewal<'_> {
             services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
         }
         deployment.removed_first.clone_from(&services);
+        let stopped = Box::pin(services_to_stop(&self.steps, self.snapshot, deployment)).await?;
+        let stopped = &stopped - &services;
+        for name in &deployment.renewed_networks {
+            let text = format_args!(
+                "the network {name} has new settings, so its containers stop while it is created anew"
+            );
+            self.steps.invocation.warn(text, console)?;
+        }
         if !services.is_empty() || !volumes.is_empty() {
             // Nothing is removed for a deployment that the server would refuse.
             let manner = Manner { is_dry_run: true, timeout: None };
@@ -48,6 +58,24 @@ impl Renewal<'_> {
         self.steps.remove(services, false, console).await?;
         for name in &volumes {
             self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
+        }
+        self.stop(stopped, console).await
+    }
+
+    /// Stops services that the deployment starts again. A failed `pre_stop` must not leave them down.
+    async fn stop(&self, services: BTreeSet<String>, console: &mut Console<'_>) -> Result<()> {
+        let Steps { invocation, fleet, project, timeout } = self.steps;
+        if services.is_empty() || invocation.dry_run {
+            return Ok(());
+        }
+
+        let request =
+            ChangeRequest::new(project, Change::Stop(services), invocation.manner(timeout));
+        let ending = carry_out(request, invocation, fleet, console).await?;
+        if ending.is_some_and(|ending| ending.code != DONE && !ending.has_failed_hook) {
+            bail!(
+                "The services have not stopped, so their network stays as it is. Another \"up\" continues"
+            );
         }
         Ok(())
     }
