@@ -111,7 +111,8 @@ impl Process<'_> {
     ) -> Result<Option<u8>> {
         let (id, engine) = (self.id, &self.fleet.connect(self.host).await.map_err(engine_error)?);
         let stdin = u8::from(self.streams.has_input);
-        let keys = utf8_percent_encode(detach_keys.unwrap_or_default(), NON_ALPHANUMERIC);
+        let configured = deploy::client_setting("detachKeys").await.unwrap_or_default();
+        let keys = utf8_percent_encode(detach_keys.unwrap_or(&configured), NON_ALPHANUMERIC);
         let path = format!(
             "/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}&detachKeys={keys}"
         );
