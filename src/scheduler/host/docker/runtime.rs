@@ -15,6 +15,7 @@ use bollard::query_parameters::{
 use engines::starts::{Start, StartGate};
 use engines::{found, images};
 use fleet_types::images::KeptImages;
+use fleet_types::limits::HOOK_MAX;
 use fleet_types::template::{Credentials, Template};
 use fleet_types::{Sample, labels};
 use futures::StreamExt as _;
@@ -39,8 +40,6 @@ use crate::runtime::{
     Container, Containers, Creation, Inventory, Runtime, RuntimeError, by_project,
 };
 
-/// How long the hooks of `post_start` may take together.
-const POST_START_MAX: Duration = Duration::from_mins(5);
 /// How long a start waits until the container's names are in the store.
 const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a start waits for a command that attaches to the container.
@@ -53,6 +52,15 @@ const STOP_SECONDS: u64 = 10;
 const KILL_MAX: Duration = Duration::from_mins(1);
 /// How often an image is found to be unneeded before it is removed.
 const SWEEPS_A_DELAY: u32 = 6;
+
+/// How much time a stop has.
+#[derive(Clone, Copy)]
+pub(super) enum Pace {
+    /// `pre_stop` runs to its end. The seconds take the place of the container's grace period.
+    Ordered(Option<u32>),
+    /// `pre_stop` gets one grace period.
+    InTime,
+}
 
 /// What [`Docker`] needs to know of its host.
 #[derive(Clone, Default)]
@@ -194,14 +202,16 @@ impl Docker {
         &self,
         engine: &Engine,
         container: &ContainerInspectResponse,
-        timeout: Option<u32>,
+        pace: Pace,
     ) -> Result {
         let whole = Observed::new(container, time::wall_seconds());
         let (observed, id) = (&whole.container, &whole.container.report.id);
-        let grace = timeout
-            .map(i64::from)
-            .or(container.config.as_ref().and_then(|config| config.stop_timeout));
-        let grace = Duration::from_secs(grace.map_or(STOP_SECONDS, i64::unsigned_abs));
+        let own_grace = grace_of(container);
+        let (timeout, hook_limit) = match pace {
+            Pace::Ordered(timeout) => (timeout, HOOK_MAX.max(own_grace)),
+            Pace::InTime => (None, own_grace),
+        };
+        let grace = timeout.map_or(own_grace, |seconds| Duration::from_secs(seconds.into()));
         // A container that waits for its restart has no process, so no exit follows.
         if observed.report.phase.is_alive()
             && observed.report.phase != fleet_types::Phase::Restarting
@@ -217,19 +227,30 @@ impl Docker {
         {
             let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
             // A hook must not keep a container alive that has to stop.
-            if let Err(error) = hooks::run(engine, id, "pre_stop", &all, grace).await {
+            if let Err(error) = hooks::run(engine, id, "pre_stop", &all, hook_limit).await {
                 hook = Err(RuntimeError::PreStop(error.to_string()));
                 let error = fleet_types::redact::cause(&error.to_string());
                 tracing::warn!(container = observed.instance, error, "a hook has failed");
             }
         }
+        self.send_stop(engine, container, timeout, grace).await.and(hook)
+    }
+
+    /// Lets the Engine send the stop signal, and kill the container after `timeout` or its own grace period.
+    async fn send_stop(
+        &self,
+        engine: &Engine,
+        container: &ContainerInspectResponse,
+        timeout: Option<u32>,
+        grace: Duration,
+    ) -> Result {
+        let id = container.id.as_deref().unwrap_or_default();
         let client = engine.client.clone().with_timeout(grace + KILL_MAX);
         let t = timeout.map(|seconds| i32::try_from(seconds).unwrap_or(i32::MAX));
         let options = StopContainerOptions { t, signal: None };
         let stopped = client.stop_container(id, Some(options)).await;
         self.touch(self.is_own(container).then_some(id));
-        found(stopped).map_err(failure)?;
-        hook
+        found(stopped).map(drop).map_err(failure)
     }
 
     /// Writes the files that a container needs for its start. A reboot has erased its secrets.
@@ -400,8 +421,7 @@ impl Runtime for Docker {
         self.touch(Some(id));
         // A start that fails because the data has just been closed is not the container's fault.
         started.map_err(|error| self.check_gate(&found).err().unwrap_or_else(|| failure(error)))?;
-        let hooks =
-            hooks::run(&engine, id, "post_start", &template.post_start, POST_START_MAX).await;
+        let hooks = hooks::run(&engine, id, "post_start", &template.post_start, HOOK_MAX).await;
         hooks.map_err(|error| RuntimeError::Hook(error.to_string()))?;
         self.wait_for_names(&engine, id).await
     }
@@ -409,7 +429,24 @@ impl Runtime for Docker {
     async fn stop(&self, id: &str, timeout: Option<u32>) -> Result {
         let engine = self.engine().await?;
         let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
-        self.stop_found(&engine, &found, timeout).await
+        self.stop_found(&engine, &found, Pace::Ordered(timeout)).await
+    }
+
+    async fn stop_in_time(&self, id: &str, has_begun: bool) -> Result {
+        let engine = self.engine().await?;
+        let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
+        if !has_begun {
+            return self.stop_found(&engine, &found, Pace::InTime).await;
+        }
+
+        // The hook that the other call runs gets one more grace period, unless the container ends before that.
+        let grace = grace_of(&found);
+        let container = Observed::new(&found, time::wall_seconds()).container;
+        if self.folders(&container).hooks().exists() {
+            let mut exits = std::pin::pin!(engine.client.wait_container(id, None));
+            drop(tokio::time::timeout(grace, exits.next()).await);
+        }
+        self.send_stop(&engine, &found, None, grace).await
     }
 
     async fn remove(&self, id: &str, with_volumes: bool) -> Result {
@@ -470,6 +507,11 @@ impl Runtime for Docker {
     async fn take_over(&self, project: &str) -> Result<Vec<Container>> {
         Box::pin(self.stop_compose(project)).await
     }
+}
+
+fn grace_of(container: &ContainerInspectResponse) -> Duration {
+    let seconds = container.config.as_ref().and_then(|config| config.stop_timeout);
+    Duration::from_secs(seconds.map_or(STOP_SECONDS, i64::unsigned_abs))
 }
 
 fn gone() -> RuntimeError {

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use super::engine::{Result, ask, failure};
 use super::observe;
 use super::observe::{Observed, anonymous_volumes, label};
-use super::runtime::Docker;
+use super::runtime::{Docker, Pace};
 use crate::runtime::{Container, RuntimeError};
 
 impl Docker {
@@ -33,8 +33,11 @@ impl Docker {
             if next.is_empty() {
                 next.append(&mut later);
             }
-            try_join_all(next.iter().map(|container| self.stop_found(&engine, container, None)))
-                .await?;
+            try_join_all(
+                next.iter()
+                    .map(|container| self.stop_found(&engine, container, Pace::Ordered(None))),
+            )
+            .await?;
             running = later;
         }
         for network in ask(engine.client.list_networks(None)).await? {
