@@ -127,6 +127,54 @@ volumes: {uploads: {}}",
     ],
 };
 
+const SLOW_HOOKS: Script = Script {
+    name: "slow",
+    yaml: "
+services:
+  cache:
+    <<: *all
+    stop_grace_period: 0s
+    volumes: [state:/state]
+    pre_stop: [{command: [sh, -c, 'sleep 1; echo saved >>/state/log']}]
+volumes: {state: {}}",
+    steps: &[
+        ("compose up -d; compose restart; compose down -t 0; compose ps -aq", ""),
+        ("compose run --rm -T cache cat /state/log; compose down -v", "saved\nsaved"),
+    ],
+};
+
+const CHANGES: Script = Script {
+    name: "changes",
+    yaml: "
+services:
+  web: {<<: [*all, *far], networks: [front]}
+  db: {<<: *all, network_mode: none, volumes: [data:/data]}
+  hasty: {<<: *all, profiles: [hasty], network_mode: none, healthcheck: {test: 'true', start_interval: 1s}}
+  wrong: {<<: *all, profiles: [wrong], healthcheck: {test: [curl]}}
+networks: {front: {ipam: {config: [{subnet: '10.77.${NET:-1}.0/24'}]}}}
+volumes: {data: {labels: {backup: '${BACKUP:-daily}'}}}",
+    steps: &[
+        ("compose up -d; compose exec -T web touch /kept; compose exec -T db touch /data/kept", ""),
+        ("compose up -d hasty 2>out || grep -om1 'start_interval requires' out; compose ps -aq hasty", "start_interval requires"),
+        (
+            r#"mkdir -p client; echo '{"psFormat": "table {{.Service}}"}' >client/config.json
+               DOCKER_CONFIG=$PWD/client compose ps | xargs"#,
+            "SERVICE db web",
+        ),
+        (
+            "echo NET=2 >.env; compose up -d; compose exec -T web sh -c 'ls /kept; ip -4 addr' | grep -oE 'kept|inet 10.77.[0-9]'",
+            "kept\ninet 10.77.2",
+        ),
+        ("soon eval 'compose volumes -q | grep -q data'; compose up -d --yes; compose exec -T db ls /data", "kept"),
+        (
+            "BACKUP=never compose up -d --yes; compose exec -T db ls /data
+             soon eval 'compose volumes -q | grep -q data'; compose volumes --format '{{.Label \"backup\"}}'",
+            "never",
+        ),
+        ("compose down -v; rm .env", ""),
+    ],
+};
+
 const FOREGROUND: Script = Script {
     name: "foreground",
     yaml: "
@@ -167,7 +215,7 @@ fn scripts_and_tools_work_as_with_docker_compose() {
     }
     start_cluster(&[h1, h2, h3], 1);
     std::thread::scope(|scope| {
-        for script in [OUTPUT, SELECTION, ONE_OFFS, HOOKS, FOREGROUND] {
+        for script in [OUTPUT, SELECTION, ONE_OFFS, HOOKS, SLOW_HOOKS, CHANGES, FOREGROUND] {
             scope.spawn(move || compare(h1, &script));
         }
     });
