@@ -364,10 +364,15 @@ impl Harmed<'_> {
         if has_written_paths && service.placement.is_home_for_mount() {
             data.push("the paths that it writes".to_owned());
         }
-        if service.placement.stays.is_some() && self.containers_here().next().is_some() {
+        if self.has_own_data_here() {
             data.push("the data of its container".to_owned());
         }
         data
+    }
+
+    /// Whether one of its containers has data on this host. An empty anonymous volume is none.
+    fn has_own_data_here(&self) -> bool {
+        self.containers_here().any(|name| self.state.has_own_data(self.project.0, self.host, name))
     }
 
     /// The image of a database has a volume, also where it only runs a migration.
@@ -376,7 +381,7 @@ impl Harmed<'_> {
         let is_tied = self.project.1.is_job(name)
             && service.placement.stays_for == Some(OwnData::Anonymous)
             && !service.has_volumes();
-        if !is_tied || self.containers_here().next().is_none() {
+        if !is_tied || !self.has_own_data_here() {
             return None;
         }
 

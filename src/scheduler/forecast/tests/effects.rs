@@ -64,6 +64,21 @@ fn a_replicating_database_loses_no_data_and_pauses_only_with_its_primary() {
 }
 
 #[test]
+fn an_empty_anonymous_volume_is_no_data_that_a_host_would_take_with_it() {
+    let mut plain = Fleet::new(3);
+    plain.up(&json!({"cache": {}}));
+    let without_volume = effects(&mut plain, "h1", true);
+
+    for is_empty in [true, false] {
+        let mut fleet = Fleet::new(3);
+        fleet.up(&json!({"cache": {"placement": {"stays": "has one", "stays_for": "anonymous"}}}));
+        let volumes = &mut fleet.report("p-cache-1").anonymous;
+        volumes.entry("/data".to_owned()).or_default().is_empty = is_empty;
+        assert_eq!(effects(&mut fleet, "h1", true) == without_volume, is_empty);
+    }
+}
+
+#[test]
 fn a_migration_with_an_anonymous_volume_holds_the_next_deployment_up() {
     let (mut fleet, mut services) = (Fleet::new(3), shop());
     services["migrate"]["placement"] =
