@@ -41,6 +41,7 @@ pub(super) struct Abort<'a> {
 
 /// The exit that ends the project.
 pub(super) struct Cause {
+    container: String,
     service: String,
     code: i64,
 }
@@ -72,7 +73,8 @@ impl Abort<'_> {
             let view = views.borrow_and_update();
             let is_stored = view.project.revision > self.before.project.revision;
             let cause = self.find_exit(&view, |container| {
-                self.has_run(container) && !self.prerequisites.contains(&container.instance.service)
+                has_run(self.before, container)
+                    && !self.prerequisites.contains(&container.instance.service)
             });
             if let Some(cause) = cause
                 && is_stored
@@ -104,18 +106,6 @@ impl Abort<'_> {
         })
     }
 
-    fn earlier(&self, report: &Report) -> Option<&Report> {
-        let mut reports = self.before.containers.iter().map(|container| &container.report);
-        reports.find(|earlier| earlier.id == report.id)
-    }
-
-    /// Whether a container has run since this command began.
-    fn has_run(&self, container: &ContainerView) -> bool {
-        self.earlier(&container.report).is_none_or(|earlier| {
-            earlier.phase.is_alive() || earlier.started_at != container.report.started_at
-        })
-    }
-
     /// The code with which a container has ended by itself.
     fn exit_code(&self, ContainerView { instance, report, .. }: &ContainerView) -> Option<i64> {
         if report.order != instance.order {
@@ -126,7 +116,7 @@ impl Abort<'_> {
         }
 
         // The Engine may have restarted it between two reports.
-        let earlier = self.earlier(report).and_then(|earlier| earlier.last_exit);
+        let earlier = earlier(self.before, report).and_then(|earlier| earlier.last_exit);
         report.last_exit.filter(|exit| Some(*exit) != earlier).map(|exit| exit.code)
     }
 
@@ -136,7 +126,7 @@ impl Abort<'_> {
         let service = &container.instance.service;
         !view.project.is_job(service)
             || self.exit_code_from == Some(service)
-            || self.has_run(container) && !self.prerequisites.contains(service)
+            || has_run(self.before, container) && !self.prerequisites.contains(service)
     }
 
     /// The first exit that counts, among the containers that `is_candidate` accepts.
@@ -156,12 +146,17 @@ impl Abort<'_> {
         let (container, code) = exits.min_by_key(|(container, code)| {
             (container.report.last_exit.map_or(u64::MAX, |exit| exit.at), *code == 0)
         })?;
-        Some(Cause { service: container.instance.service.clone(), code })
+        let service = container.instance.service.clone();
+        Some(Cause { container: container.name.clone(), service, code })
     }
 
     /// Stops the services, and returns the exit code.
     pub(super) async fn stop(&self, cause: &Cause, console: &mut Console<'_>) -> Result<u8> {
         let Launch { invocation, fleet, project, .. } = *self.launch;
+        let Cause { container, code, .. } = cause;
+        invocation
+            .remark(&format!("Aborting, because {container} exited with code {code}"), console)?;
+
         let style = match invocation.progress() {
             ProgressStyle::Json => ProgressStyle::Json,
             _ => ProgressStyle::Quiet,
@@ -176,6 +171,12 @@ impl Abort<'_> {
             return Ok(FAILED);
         };
 
+        if let Some(view) = &ending.view
+            && let Some(warning) = warning_of_skipped(self.before, view, &self.watched, cause)
+        {
+            invocation.warn(warning, console)?;
+        }
+
         let code = match self.exit_code_from.filter(|service| **service != cause.service) {
             None => byte_of(cause.code),
             Some(service) => {
@@ -184,7 +185,7 @@ impl Abort<'_> {
                 let found = all.find(|container| {
                     container.instance.service == *service
                         && container.report.phase == Phase::Exited
-                        && self.has_run(container)
+                        && has_run(self.before, container)
                 });
                 found.map_or(byte_of(cause.code).max(FAILED), |found| {
                     byte_of(found.report.exit_code)
@@ -206,6 +207,111 @@ impl Abort<'_> {
     }
 }
 
+fn earlier<'v>(before: &'v ProjectView, report: &Report) -> Option<&'v Report> {
+    let mut reports = before.containers.iter().map(|container| &container.report);
+    reports.find(|earlier| earlier.id == report.id)
+}
+
+/// Whether a container has run since this command began.
+fn has_run(before: &ProjectView, ContainerView { report, .. }: &ContainerView) -> bool {
+    !report.started_at.is_empty()
+        && earlier(before, report).is_none_or(|earlier| {
+            earlier.phase.is_alive() || earlier.started_at != report.started_at
+        })
+}
+
+/// Names the watched services that the abort has kept from running, because the exit code may be 0 without them.
+fn warning_of_skipped(
+    before: &ProjectView,
+    after: &ProjectView,
+    watched: &BTreeSet<String>,
+    cause: &Cause,
+) -> Option<String> {
+    let skipped = after.project.services.iter().filter(|(name, service)| {
+        let mut containers = after.containers.iter().filter(|container| {
+            container.instance.service == **name && container.instance.run.is_none()
+        });
+        // One that waits for the cause may have started in the moment before the stop.
+        let has_had_its_turn = if service.awaits_end_of(&cause.service) {
+            containers.any(|container| {
+                earlier(before, &container.report).is_some_and(|earlier| earlier.phase.is_alive())
+            })
+        } else {
+            containers.any(|container| has_run(before, container))
+        };
+        watched.contains(*name) && (service.replicas > 0 || service.is_global) && !has_had_its_turn
+    });
+    let names: Vec<_> = skipped.map(|(name, _)| name.as_str()).collect();
+    if names.is_empty() {
+        return None;
+    }
+
+    let advice = match cause.code {
+        0 => ". With --exit-code-from, the jobs that its service depends on don't abort",
+        _ => "",
+    };
+    Some(format!(
+        "these services had not run when {} exited: {}{advice}",
+        cause.container,
+        names.join(", ")
+    ))
+}
+
 fn byte_of(code: i64) -> u8 {
     u8::try_from(code).unwrap_or(FAILED)
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::{Condition, Dependency};
+
+    use super::*;
+
+    /// A service with one container, which has started at this time.
+    fn add(view: &mut ProjectView, name: &str, phase: Phase, started_at: &str) {
+        let mut container = ContainerView::default();
+        container.instance.service = name.into();
+        container.report =
+            Report { id: name.into(), phase, started_at: started_at.into(), ..Report::default() };
+        view.containers.push(container);
+        view.project.services.insert(name.into(), Service { replicas: 1, ..Service::default() });
+    }
+
+    #[test]
+    fn an_abort_names_the_watched_services_that_have_not_run() {
+        let mut before = ProjectView::default();
+        add(&mut before, "db", Phase::Running, "1");
+        add(&mut before, "stale", Phase::Exited, "1");
+        let mut after = ProjectView::default();
+        for (name, phase, started_at) in [
+            ("db", Phase::Exited, "1"),
+            ("stale", Phase::Exited, "1"),
+            ("migrate", Phase::Exited, "2"),
+            ("tests", Phase::Exited, "3"),
+            ("created", Phase::Created, ""),
+            ("unwatched", Phase::Created, ""),
+        ] {
+            add(&mut after, name, phase, started_at);
+        }
+        let on_end = Dependency { condition: Condition::Completed, ..Dependency::default() };
+        after
+            .project
+            .services
+            .get_mut("tests")
+            .unwrap()
+            .depends_on
+            .insert("migrate".into(), on_end);
+        after
+            .project
+            .services
+            .insert("unscaled".into(), Service { replicas: 0, ..Service::default() });
+        let cause = Cause { container: "ci-migrate-1".into(), service: "migrate".into(), code: 0 };
+
+        let mut watched: BTreeSet<_> = ["db", "migrate", "unscaled"].map(String::from).into();
+        assert_eq!(warning_of_skipped(&before, &after, &watched, &cause), None);
+
+        watched.extend(["stale", "tests", "created"].map(String::from));
+        let warning = warning_of_skipped(&before, &after, &watched, &cause).unwrap();
+        assert!(warning.contains("ci-migrate-1 exited: created, stale, tests. With"), "{warning}");
+    }
 }

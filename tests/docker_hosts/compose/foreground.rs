@@ -58,6 +58,8 @@ pub(super) fn end_at_an_exit(host: &Host) {
         "timeout 120 portolan compose up --abort-on-container-exit db job viewer >out; of job; of db; compose ps -q",
     );
     assert_eq!(aborted.stdout, "exit 0\nexit 137");
+    assert!(aborted.contains("because aborted-job-1 exited with code 0"), "{aborted:?}");
+    assert!(aborted.contains("had not run when aborted-job-1 exited: viewer"), "{aborted:?}");
 
     // The job would keep these tests from ever running.
     let tested = project.try_shell("compose up --exit-code-from tests job tests");
