@@ -186,6 +186,12 @@ impl<'s, 'a> Follower<'s, 'a> {
             return Ok(());
         }
 
+        // A stream that ends without an exit may have broken. Then the log has the rest.
+        if self.run == Run::Streamed {
+            self.enter(Run::Unread);
+            return Ok(());
+        }
+
         // If the connection is just back, the missed events come a moment later.
         let state = self.inspect().await?;
         if timeout(2 * RETRY_PAUSE, container.until(has_news)).await.is_ok() {
@@ -289,16 +295,20 @@ impl<'s, 'a> Follower<'s, 'a> {
 
             let mut printer = session.printer.borrow_mut();
             let time = printer.time_text(moment::now());
-            let mut print = |is_error: bool, line: &[u8]| {
-                anchors[usize::from(is_error)].advance(line);
-                printer.add_line(&container.name, &time, line, is_error)
-            };
             if length == 0 {
                 frames.finish()?;
-                lines.finish(print)?;
+                lines.finish(|is_error, line| {
+                    anchors[usize::from(is_error)].advance_unfinished(line);
+                    printer.add_line(&container.name, &time, line, is_error)
+                })?;
                 return printer.flush();
             }
-            frames.decode(chunk, |is_error, text| lines.add(is_error, text, &mut print))?;
+            frames.decode(chunk, |is_error, text| {
+                lines.add(is_error, text, |is_error, line| {
+                    anchors[usize::from(is_error)].advance(line);
+                    printer.add_line(&container.name, &time, line, is_error)
+                })
+            })?;
             printer.flush()?;
             stream.consume(length);
         }

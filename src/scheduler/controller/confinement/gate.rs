@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use base::lifecycle::Tasks;
 use bollard::errors::Error::DockerResponseServerError;
@@ -26,9 +24,10 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWriteExt as _, DuplexStream, ReadBuf, ReadHalf};
-use tokio::sync::{OnceCell, oneshot};
+use tokio::io::{AsyncWriteExt as _, DuplexStream};
+use tokio::sync::OnceCell;
 
+use super::answers::answered_by;
 use super::decide::{GateError, Guarded, PRIVILEGED, Result};
 use super::requests::{Kind, Listed};
 use crate::admin::{Admin, AdminError};
@@ -84,11 +83,7 @@ impl Gate {
                 return self.hosts.port(&engine.host, port).await;
             }
         };
-        let (alive, dropped) = oneshot::channel();
-        // After an error the stream ends, which its caller reports.
-        tasks.spawn_until_shutdown(futures::future::select(work, dropped).map(drop));
-        let (reader, writer) = tokio::io::split(near);
-        Ok(Box::new(tokio::io::join(Answers { reader, _alive: alive }, writer)))
+        Ok(answered_by(work, near, &tasks))
     }
 
     async fn engine(&self, host: String) -> io::Result<Arc<Guarded>> {
@@ -153,7 +148,9 @@ impl Gate {
         let connection = hyper::server::conn::http1::Builder::new()
             .max_buf_size(BUFFER_BYTES)
             .serve_connection(TokioIo::new(caller), service);
-        connection.with_upgrades().boxed().await.map_err(io::Error::other)?;
+        if connection.with_upgrades().boxed().await.is_err() {
+            return Ok(()); // HTTP shows by itself that an answer is incomplete
+        }
         let Some((caller, process)) = upgrades.lock().take() else { return Ok(()) };
         let (caller, process) = tokio::try_join!(caller, process).map_err(io::Error::other)?;
         splice(TokioIo::new(caller), TokioIo::new(process)).await
@@ -271,22 +268,10 @@ async fn splice(caller: impl Socket, host: impl Socket) -> io::Result<()> {
     };
     tokio::select! {
         never = input => never,
-        output = tokio::io::copy(&mut from_host, &mut to_caller) => output.map(drop),
-    }
-}
-
-/// What the caller reads. The work on its stream ends when this is dropped, as when its token is deleted.
-struct Answers {
-    reader: ReadHalf<DuplexStream>,
-    _alive: oneshot::Sender<()>,
-}
-
-impl AsyncRead for Answers {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.reader).poll_read(context, buffer)
+        output = tokio::io::copy(&mut from_host, &mut to_caller) => match output {
+            // An Engine's socket reports a reset, after all data, if the Engine has left input unread.
+            Err(error) if error.kind() != io::ErrorKind::ConnectionReset => Err(error),
+            _ => Ok(()),
+        },
     }
 }

@@ -10,6 +10,7 @@
 //! No image is built or loaded through the gate. A session of BuildKit and an archive can both set any tag, and a
 //! build can use the host's network. So the token's images come from a registry, or are on a host already.
 
+mod answers;
 mod decide;
 mod gate;
 mod requests;
