@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use compose::{Healthcheck, Project, Service};
 use engines::Engines as _;
+use fleet_types::api::ProjectView;
 
 use crate::images::Notice;
 use crate::snapshot::{FleetSnapshot, Notify};
@@ -34,9 +35,11 @@ pub(crate) async fn check_health_checks(
         let error = TranslateError { place: service.place("healthcheck"), message };
 
         // Earlier releases have deployed such services, and an upgrade must not break their `up`.
-        if fault != Fault::NoStartPeriod
-            || Box::pin(runs_without_start_period(snapshot, service)).await != Some(true)
-        {
+        if fault != Fault::NoStartPeriod {
+            return Err(error.into());
+        }
+        let inspected = Box::pin(runs_without_start_period(snapshot, service)).await;
+        if !may_be_deployed(snapshot.stored.as_ref(), &service.name, inspected) {
             return Err(error.into());
         }
         notify(Notice::Warning(&error.to_string()));
@@ -60,6 +63,12 @@ fn fault_of(check: &Healthcheck) -> Option<Fault> {
     (check.start_interval.is_some() && check.start_period.is_none()).then_some(Fault::NoStartPeriod)
 }
 
+/// Without a container to inspect, as during an outage or with no replicas, it is enough that the service is stored.
+fn may_be_deployed(stored: Option<&ProjectView>, service: &str, inspected: Option<bool>) -> bool {
+    inspected
+        .unwrap_or_else(|| stored.is_some_and(|view| view.project.services.contains_key(service)))
+}
+
 /// Whether a container of the service has this `start_interval` already, and no start period but that of its image. `None`
 /// if no container can be inspected.
 async fn runs_without_start_period(snapshot: &FleetSnapshot, service: &Service) -> Option<bool> {
@@ -73,7 +82,7 @@ async fn runs_without_start_period(snapshot: &FleetSnapshot, service: &Service) 
     let container = engine.inspect_container(&replica.report.id, None).await.ok()?;
     let image = engine.inspect_image(&container.image?).await.ok()?;
 
-    let found = container.config?.healthcheck?;
+    let Some(found) = container.config?.healthcheck else { return Some(false) };
     let inherited = image.config.and_then(|config| config.healthcheck?.start_period);
     let wanted = service.healthcheck.as_ref()?.start_interval?;
     Some(
@@ -85,6 +94,18 @@ async fn runs_without_start_period(snapshot: &FleetSnapshot, service: &Service) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stored_service_counts_as_deployed_unless_its_container_shows_another_check() {
+        let mut stored = ProjectView::default();
+        stored.project.services.insert("db".into(), fleet_types::Service::default());
+
+        assert!(may_be_deployed(Some(&stored), "db", None));
+        assert!(may_be_deployed(Some(&stored), "db", Some(true)));
+        assert!(!may_be_deployed(Some(&stored), "db", Some(false)));
+        assert!(!may_be_deployed(Some(&stored), "new", None));
+        assert!(!may_be_deployed(None, "db", None));
+    }
 
     #[test]
     fn durations_are_those_that_docker_compose_and_the_engine_accept() {
