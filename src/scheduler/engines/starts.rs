@@ -29,6 +29,8 @@ use crate::volumes::{Request, Result, VolumeError, receive, send};
 
 /// Maximum number of subscriptions on a host.
 const SUBSCRIBERS_MAX: usize = 100;
+/// How many of them one project may have, so that it leaves room for the others.
+const PROJECT_SUBSCRIBERS_MAX: usize = 20;
 /// Maximum number of announcements that wait to be sent to one subscriber.
 const UNSENT_MAX: usize = 64;
 
@@ -162,6 +164,16 @@ impl StartGate {
         if all.len() >= SUBSCRIBERS_MAX {
             return Err(VolumeError(format!("{SUBSCRIBERS_MAX} commands follow starts already")));
         }
+
+        let project = &subscriber.interest.project;
+        let others = all.iter().filter_map(Weak::upgrade);
+        if others.filter(|other| other.interest.project == *project).count()
+            >= PROJECT_SUBSCRIBERS_MAX
+        {
+            return Err(VolumeError(format!(
+                "{PROJECT_SUBSCRIBERS_MAX} commands follow the starts of this project already"
+            )));
+        }
         all.push(Arc::downgrade(subscriber));
         Ok(())
     }
@@ -274,6 +286,20 @@ mod tests {
             answerer.answer(number).await.unwrap();
         };
         assert_eq!(tokio::join!(delay(&gate, "shop", "web"), answering).0, 2, "it is back");
+    }
+
+    fn subscriber(project: &str) -> Arc<Subscriber> {
+        let interest = Interest { project: project.into(), services: BTreeSet::new() };
+        Arc::new(Subscriber { interest, unsent: mpsc::channel(1).0, answers: Mutex::default() })
+    }
+
+    #[test]
+    fn one_project_leaves_subscriptions_for_the_others() {
+        let gate = StartGate::default();
+        let many: Vec<_> = (0..SUBSCRIBERS_MAX).map(|_| subscriber("shop")).collect();
+        let accepted = many.iter().filter(|subscriber| gate.add(subscriber).is_ok());
+        assert_eq!(accepted.count(), PROJECT_SUBSCRIBERS_MAX);
+        assert!(gate.add(&subscriber("blog")).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
