@@ -1,5 +1,6 @@
 //! Replaces the networks whose subnets an `up` changes. Its sender stops their containers first, and the deployment starts
-//! them again in the new networks, because a container finds its networks by name.
+//! them again. A container remembers the id of the old network, so its host's agent connects it to the new one
+//! (`networks/stopped.rs` in `discovery/docker`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
