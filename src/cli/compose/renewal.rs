@@ -10,7 +10,8 @@ use cli_base::columns::shown;
 use cli_base::console::{Console, DONE};
 use deploy::{ChangeRequest, FleetSnapshot};
 use engines::Engines as _;
-use fleet_types::api::{Change, Deployment, Manner};
+use fleet_types::api::{Change, Deployment, Manner, ProjectView};
+use fleet_types::{Instance, Report};
 
 use super::containers::engine_error;
 use super::deployment::is_yes;
@@ -41,6 +42,10 @@ impl Renewal<'_> {
         for name in &volumes {
             services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
         }
+        let keepers = self.keepers(deployment, &services);
+        if let Some(view) = &self.snapshot.stored {
+            check_no_own_data(view, &keepers, "nothing was removed")?;
+        }
         deployment.removed_first.clone_from(&services);
         let stopped = Box::pin(services_to_stop(&self.steps, self.snapshot, deployment)).await?;
         let stopped = &stopped - &services;
@@ -55,11 +60,41 @@ impl Renewal<'_> {
             let manner = Manner { is_dry_run: true, timeout: None };
             self.steps.fleet.change(self.steps.project, change, manner).await?;
         }
+        Box::pin(self.take_last_look(&services, &keepers, console)).await?;
         self.steps.remove(services, false, console).await?;
         for name in &volumes {
             self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
         }
         self.stop(stopped, console).await
+    }
+
+    /// The services that are removed only for a named volume. They come back without their own data, which nobody has given up.
+    fn keepers(&self, deployment: &Deployment, removed: &BTreeSet<String>) -> BTreeSet<String> {
+        let keepers = removed.iter().filter(|name| {
+            deployment.services.contains_key(*name)
+                && !self.anonymous.is_some_and(|all| all.is_empty() || all.contains(name))
+        });
+        keepers.cloned().collect()
+    }
+
+    /// Stops the services, and fails if one of the `keepers` has written to its empty volumes as it stopped.
+    async fn take_last_look(
+        &self,
+        services: &BTreeSet<String>,
+        keepers: &BTreeSet<String>,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        let mut copies = self.snapshot.stored.iter().flat_map(|view| &view.containers);
+        let has_volumes = copies.any(|copy| {
+            keepers.contains(&copy.instance.service) && !copy.report.anonymous.is_empty()
+        });
+        if !has_volumes || self.steps.invocation.dry_run {
+            return Ok(());
+        }
+
+        self.steps.take(Change::Stop(services.clone()), console).await?;
+        let view = self.steps.fleet.deployed(self.steps.project).await?;
+        check_no_own_data(&view, keepers, "its users are only stopped, and \"start\" starts them")
     }
 
     /// Stops services that the deployment starts again. A failed `pre_stop` must not leave them down.
@@ -165,5 +200,51 @@ impl Renewal<'_> {
             }
         }
         Ok(users)
+    }
+}
+
+/// Fails if a replica of these services has data that its removal would drop.
+fn check_no_own_data(view: &ProjectView, services: &BTreeSet<String>, outcome: &str) -> Result<()> {
+    for copy in view.containers.iter().filter(|copy| services.contains(&copy.instance.service)) {
+        if let Some(why) = own_data(&copy.instance, &copy.report) {
+            bail!(
+                "A volume can't be created anew, so {outcome}: {} would lose other data, because it {}. \
+                 Add --renew-anon-volumes to give that up too",
+                shown(&copy.name),
+                shown(why)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Why a replica has data besides its named volumes. The run of a job passes none on.
+fn own_data<'a>(instance: &Instance, report: &'a Report) -> Option<&'a str> {
+    if instance.luggage.as_ref().is_some_and(|luggage| !luggage.volumes.is_empty()) {
+        return Some("has anonymous volumes from a move");
+    }
+    if instance.run.is_some() || report.has_only_empty_volumes() {
+        return None;
+    }
+    report.keeps_data.as_deref()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_a_replica_without_content_may_go_with_a_named_volume() {
+        for (report, has_data) in [
+            (json!({}), false),
+            (json!({"keeps_data": "has", "anonymous": {"/a": {"is_empty": true}}}), false),
+            (json!({"keeps_data": "has", "anonymous": {"/a": {"is_empty": true}, "/b": {}}}), true),
+            (json!({"keeps_data": "has"}), true),
+        ] {
+            let report: Report = from_value(report).unwrap();
+            assert_eq!(own_data(&Instance::default(), &report).is_some(), has_data, "{report:?}");
+        }
     }
 }

@@ -39,7 +39,7 @@ pub enum RuntimeError {
     Failed(String),
 }
 
-/// What an engine knows of its host: all of [`Host`] but `id`, `address`, `problem` and `is_away`.
+/// What an engine knows of its host: all of [`Host`] but `id`, `address`, `problem`, `is_away` and `is_shut_down`.
 pub type Inventory = Host;
 
 /// A container that the scheduler has created.
@@ -250,6 +250,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// [left behind](fleet_types::volumes::left_behind_name).
     fn remove_stray(&self, id: &str) -> impl Future<Output = Result<(), RuntimeError>> + Send {
         self.remove(id, false)
+    }
+
+    /// Keeps the content that [`Self::remove_stray`] could not keep at once, also before a restart of the agent.
+    fn keep_left_behind(&self) -> impl Future<Output = std::convert::Infallible> + Send {
+        std::future::pending()
     }
 
     /// Whether an anonymous volume is not known to be empty. This works while the engine is away.

@@ -167,7 +167,7 @@ impl Checker<'_> {
             new.is_some_and(|new| new.options.spares_content)
         } else {
             !report.phase.is_alive()
-                || self.state.hosts.get(host).is_some_and(|record| !record.is_away)
+                || self.state.hosts.get(host).is_some_and(|record| !record.is_unwatched())
         };
         is_certain && report.has_only_empty_volumes()
     }

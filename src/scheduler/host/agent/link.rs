@@ -136,6 +136,7 @@ impl HostAgent {
             never = Box::pin(self.post_samples(&*runtime, &standby, desired.subscribe())) => match never {},
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
             never = Box::pin(runtime.check_roles()) => match never {},
+            never = Box::pin(runtime.keep_left_behind()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},
             never = &mut standby_work => match never {},
             () = Box::pin(leave) => {}
@@ -160,7 +161,7 @@ impl HostAgent {
         let write = async {
             // At a shutdown of the machine, the Engine has stopped first, and no container runs.
             let is_away = runtime.containers().await.is_ok();
-            let host = Host { is_away, ..self.complete(host) };
+            let host = Host { is_away, is_shut_down: !is_away, ..self.complete(host) };
             let set = store::records(&self.client, keys::HOST).set(&self.name, &host);
             self.client.transact([set]).await.is_ok() && is_away
         };
@@ -341,7 +342,11 @@ impl HostAgent {
             if written.as_ref() != Some(&found) {
                 batch.add(hosts.set(name, &found), 0);
             }
-            if let Some(wanted) = wanted {
+            if let Some(mut wanted) = wanted {
+                // A leader of an earlier release would start a successor although the last look has found content.
+                if !client.supports(Feature::Standby) {
+                    call_no_volume_empty(&mut wanted);
+                }
                 for (project, status) in
                     wanted.iter().filter(|(project, new)| stored.get(*project) != Some(new))
                 {
@@ -382,6 +387,19 @@ impl HostAgent {
     }
 }
 
+fn call_no_volume_empty(statuses: &mut Statuses) {
+    for status in statuses.values_mut() {
+        if status.reports.values().all(|report| report.anonymous.is_empty()) {
+            continue;
+        }
+
+        let reports = Arc::make_mut(status).reports.values_mut();
+        for volume in reports.flat_map(|report| report.anonymous.values_mut()) {
+            volume.is_empty = false;
+        }
+    }
+}
+
 fn values(all: BTreeMap<String, Stored<Status>>) -> Statuses {
     all.into_iter().map(|(project, stored)| (project.into(), Arc::new(stored.value))).collect()
 }
@@ -404,5 +422,21 @@ async fn pass_on_candidates(
         if desired.changed().await.is_err() {
             return std::future::pending().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_is_told_of_no_empty_volume() {
+        let mut status = Status::default();
+        let report = status.reports.entry("c".to_owned()).or_default();
+        report.anonymous.entry("/data".to_owned()).or_default().is_empty = true;
+        let mut statuses = Statuses::from([("p".into(), Arc::new(status))]);
+
+        call_no_volume_empty(&mut statuses);
+        assert!(!statuses["p"].reports["c"].anonymous["/data"].is_empty);
     }
 }

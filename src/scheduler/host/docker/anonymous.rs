@@ -13,14 +13,14 @@ use base::time;
 use bollard::models::ContainerInspectResponse;
 use engines::found;
 use fleet_types::volumes::AnonymousVolume;
-use host_data::volumes::{Content, keep_left_behind, look_into};
+use host_data::volumes::{Content, look_into};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::engine::{Engine, Result, ask};
 use super::observe::{Observed, anonymous_volumes};
 use super::runtime::Docker;
-use crate::runtime::{Runtime as _, RuntimeError};
+use crate::runtime::RuntimeError;
 
 /// The pause between two rounds of looks, for each [`VOLUMES_A_PAUSE`] volumes or part of that.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -245,40 +245,6 @@ impl Docker {
             sleep_until(next).await;
             self.look_into_volumes().await;
         }
-    }
-
-    /// Removes a container that the leader has given up, and keeps the content of its anonymous volumes in sight.
-    pub(super) async fn remove_and_keep_content(&self, id: &str) -> Result {
-        let (container, volumes) = {
-            let cache = self.cache.lock();
-            (cache.containers.get(id).map(|known| known.container.clone()), cache.contents.of(id))
-        };
-        self.remove(id, false).await?;
-
-        let Some(container) = container else { return Ok(()) };
-        let (project, instance) = (&container.project, &container.instance);
-        for (target, AnonymousVolume { name, is_empty }) in volumes {
-            if is_empty {
-                continue;
-            }
-
-            match Box::pin(keep_left_behind(project, instance, &target, &name)).await {
-                Ok(None) => {}
-                Ok(Some(volume)) => {
-                    tracing::warn!(
-                        instance,
-                        path = target,
-                        volume,
-                        "a replica has gone on without the content of its anonymous volume"
-                    );
-                }
-                Err(error) => {
-                    tracing::warn!(instance, path = target, name, %error, "an anonymous volume may have content, and no container");
-                }
-            }
-            self.touch(None);
-        }
-        Ok(())
     }
 }
 

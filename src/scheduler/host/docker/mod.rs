@@ -26,6 +26,7 @@ mod files;
 mod hooks;
 mod inventory;
 mod leave;
+mod left_behind;
 mod logs;
 mod measure;
 mod observe;

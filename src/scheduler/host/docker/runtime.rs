@@ -101,6 +101,8 @@ pub struct Docker {
     disk: Arc<Mutex<()>>,
     pub(super) meter: Arc<Mutex<Meter>>,
     sweeper: tokio::sync::Mutex<Sweeper>,
+    /// Locked while the notes of content that is left behind are written or acted on.
+    pub(super) leaving_behind: tokio::sync::Mutex<()>,
 }
 
 impl Docker {
@@ -116,6 +118,7 @@ impl Docker {
             disk,
             meter,
             sweeper,
+            leaving_behind: tokio::sync::Mutex::default(),
         }
     }
 
@@ -485,6 +488,10 @@ impl Runtime for Docker {
 
     async fn remove_stray(&self, id: &str) -> Result {
         Box::pin(self.remove_and_keep_content(id)).await
+    }
+
+    async fn keep_left_behind(&self) -> std::convert::Infallible {
+        self.retry_left_behind().await
     }
 
     fn may_have_content(&self, volume: &str) -> bool {

@@ -152,6 +152,7 @@ fn arrive(placed: &Placed<'_>, transfer: &Transfer, draft: &mut Draft<'_>) {
     moved.history.reason = why.to_string();
     moved.history.moved = None;
     moved.history.has_left_home = false;
+    moved.history.returns_if_empty = false;
 
     draft.forget(placed);
     draft.decide(Action::Create, placed.name, &transfer.to, &why);

@@ -74,6 +74,7 @@ pub(super) fn heal(updater: &Updater<'_, '_>, draft: &mut Draft<'_>) {
         new.history.healing =
             Some(Healing { since: None, count: count.saturating_add(1), at: now });
         (new.history.moved, new.history.has_left_home) = (*moved, *has_left_home);
+        new.history.returns_if_empty = placed.instance.history.returns_if_empty;
         draft.order(placed.host, placed.name, Instance { wanted: Wanted::Run, ..new });
     }
 }

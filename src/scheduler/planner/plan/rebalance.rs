@@ -331,7 +331,9 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         spread: &Spread<'a>,
         round: &Round<'a>,
     ) -> Option<(&'a str, Imbalance<'a>)> {
-        if !self.is_gathered() || !placed.instance.history.has_left_home {
+        let history = &placed.instance.history;
+        let may_return = self.updater.service.placement.stays.is_none() || history.returns_if_empty;
+        if !self.is_gathered() || !history.has_left_home || !may_return {
             return None;
         }
         let (home, used) = (self.updater.view.project.home.as_str(), self.use_of(placed));

@@ -85,6 +85,7 @@ impl<'a> Updater<'_, 'a> {
         new.luggage.clone_from(&old.instance.luggage);
         new.history.moved = history.moved;
         new.history.has_left_home = history.has_left_home;
+        new.history.returns_if_empty = history.returns_if_empty;
         // Outside of an update, a check matters only if something works that the new container takes over from.
         let needs_check =
             self.service.is_changing() || old.is_working() || rollout.predecessor.is_some();

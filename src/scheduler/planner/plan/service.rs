@@ -323,7 +323,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let (home, copies) = (view.project.home.as_str(), view.copies(name));
         let since = placed.instance.basis.revision;
         // Earlier releases have kept a copy with anonymous volumes where it began, and an unchanged `up` leaves it there.
-        let may_return = service.placement.stays.is_none() || placed.instance.history.has_left_home;
+        let may_return =
+            service.placement.stays.is_none() || placed.instance.history.returns_if_empty;
         let has_ports =
             !service.placement.ports.is_empty() && service.started > since && may_return;
         let follows = view.project.home_since > Some(since)
@@ -521,6 +522,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let home = view.project.home.as_str();
         let was_at_home = |old: Placed<'_>| old.host == home || old.instance.history.has_left_home;
         new.history.has_left_home = host != home && container.instead_of.is_some_and(was_at_home);
+        new.history.returns_if_empty =
+            new.history.has_left_home && service.placement.stays.is_some();
         new.history.resumes = resumes;
         self.draft.order(host, &container.name, new);
     }

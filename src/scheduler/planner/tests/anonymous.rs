@@ -87,7 +87,8 @@ impl Fleet {
 
 #[test]
 fn only_a_volume_that_is_known_to_be_empty_fails_over() {
-    let cases: [(&str, Edit, bool); 5] = [
+    let cases: [(&str, Edit, bool); 6] = [
+        ("shut down", |fleet| fleet.state.hosts.get_mut("h1").unwrap().is_shut_down = true, true),
         ("empty", |_| {}, false),
         ("with content", |fleet| fleet.report_volume(CACHE, false), true),
         ("an older agent", |fleet| fleet.report(CACHE).anonymous.clear(), true),
@@ -182,6 +183,26 @@ fn an_unchanged_up_brings_no_replica_to_its_ports_at_home() {
 }
 
 #[test]
+fn up_brings_a_replica_back_to_its_ports_unless_an_earlier_release_has_placed_it() {
+    let services = cache(json!({"ports": [{"address": null, "number": 80, "protocol": "tcp"}]}));
+    for is_earlier in [false, true] {
+        let mut fleet = fleet(&services, true);
+        fleet.cut(&["h1"], 3600);
+        fleet.bring_back("h1");
+        fleet.state.statuses.get_mut("p").unwrap().remove("h1");
+        let away = fleet.hosts("cache");
+        if is_earlier {
+            let assignment = fleet.state.assignments.get_mut("p").unwrap().get_mut(&away).unwrap();
+            assignment.instances.get_mut(CACHE).unwrap().history.returns_if_empty = false;
+        }
+
+        fleet.report_volume(CACHE, true);
+        fleet.up(&services);
+        assert_eq!(fleet.hosts("cache") != "h1", is_earlier);
+    }
+}
+
+#[test]
 fn a_move_takes_the_volumes_along_or_gives_them_back() {
     for (name, volumes) in [(CACHE, json!([])), (CACHE, json!(["data"])), ("data", json!(["data"]))]
     {
@@ -229,11 +250,11 @@ fn a_move_stops_one_replica_but_all_services_that_stay_together() {
 }
 
 #[test]
-fn a_stopped_replica_keeps_its_volumes_through_a_move_and_an_update() {
+fn a_replica_that_is_stopped_during_a_move_keeps_its_volumes_through_an_update() {
     let mut services = cache(json!({}));
     let mut fleet = fleet(&services, false);
-    fleet.change(&Change::Stop(["cache".to_owned()].into()));
     fleet.begin_move(CACHE);
+    fleet.change(&Change::Stop(["cache".to_owned()].into()));
     fleet.advance_transfer(Some(Ok(())));
     fleet.settle();
 
@@ -246,10 +267,14 @@ fn a_stopped_replica_keeps_its_volumes_through_a_move_and_an_update() {
 
 #[test]
 fn a_move_is_refused_unless_the_volumes_can_follow() {
-    let cases: [(&str, Edit); 4] = [
+    let cases: [(&str, Edit); 5] = [
+        ("start it first", |fleet| {
+            fleet.change(&Change::Stop(["cache".to_owned()].into()));
+            fleet.report_volume(CACHE, false);
+        }),
         ("reports no volume", |fleet| fleet.report(CACHE).anonymous.clear()),
         ("h3 is too old", |fleet| {
-            fleet.state.hosts.get_mut("h3").unwrap().takes_anonymous_volumes = false
+            fleet.state.hosts.get_mut("h3").unwrap().takes_anonymous_volumes = false;
         }),
         ("which is down", |fleet| fleet.cut(&["h1"], 60)),
         ("is under way", |fleet| fleet.command(&intent(Kind::Move, CACHE)).unwrap()),

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use fleet_types::State;
-use fleet_types::volumes::Transfer;
+use fleet_types::volumes::{MovedReplica, Transfer};
+use fleet_types::{State, Wanted};
 
 use crate::commands::{Refusal, refuse};
 use crate::plan::{Cargo, cargo_of};
@@ -57,6 +57,23 @@ pub(super) fn check(state: &State, transfer: &Transfer) -> Result<(), Refusal> {
         if moving.any(|other| other.number == replica.number) {
             return refuse(format!("a move of {name} is under way; \"volume cancel\" gives it up"));
         }
+
+        // After a failed move it would get no container, and a prune would delete the only copy of its data.
+        if rests_with_content(state, transfer, replica) {
+            return refuse(format!(
+                "{name} is stopped, and its anonymous volumes move only while it runs; start it first"
+            ));
+        }
     }
     Ok(())
+}
+
+fn rests_with_content(state: &State, transfer: &Transfer, replica: &MovedReplica) -> bool {
+    let MovedReplica { project, container, volumes, .. } = replica;
+    let host = transfer.from.as_deref().unwrap_or_default();
+    let assignment = state.assignments.get(project).and_then(|all| all.get(host));
+    let instance = assignment.and_then(|own| own.instances.get(container));
+    instance.is_some_and(|instance| instance.wanted != Wanted::Run)
+        && !volumes.is_empty()
+        && state.has_own_data(project, host, container)
 }

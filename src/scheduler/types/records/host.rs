@@ -54,6 +54,9 @@ pub struct Host {
     pub problem: Option<String>,
     /// Whether its agent was stopped while the containers went on, as for an upgrade.
     pub is_away: bool,
+    /// Whether its agent was stopped after its Engine, as at a reboot. Its reports may lack what the containers did as they stopped.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_shut_down: bool,
     /// Whether the containers of other hosts can't reach its containers, and the cause is on its side.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
@@ -158,6 +161,11 @@ impl std::fmt::Display for Platform {
 }
 
 impl Host {
+    /// Whether its agent was stopped, so that its containers may have written more than it has reported.
+    pub fn is_unwatched(&self) -> bool {
+        self.is_away || self.is_shut_down
+    }
+
     /// Why ports are not open on this host, whose name is `name`.
     pub fn port_problems(&self, name: &str) -> impl Iterator<Item = Problem> {
         self.closed_ports.iter().flat_map(move |(id, reasons)| {

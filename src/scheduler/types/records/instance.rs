@@ -207,6 +207,7 @@ pub struct Basis {
 /// What the planner remembers of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct History {
     /// Whether it was ever ordered to run.
     pub has_run: bool,
@@ -218,6 +219,10 @@ pub struct History {
     /// Whether it had to leave the home host. Rebalancing brings the only copy of a service back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_left_home: bool,
+    /// Whether it may return although it has anonymous volumes, while these are empty. Earlier releases never set this, so what
+    /// they have placed stays.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub returns_if_empty: bool,
     /// With `x-heal`: how it has been unhealthy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healing: Option<Healing>,

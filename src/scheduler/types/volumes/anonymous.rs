@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::records::old_name;
 use crate::problem::Problem;
-use crate::records::{Instance, Report, Service};
+use crate::records::{Host, Instance, Report, Service};
 use crate::state::{Standing, State};
 
 /// What the name of a volume has whose replica went on without it.
@@ -87,10 +87,10 @@ impl State {
             return instance.options.vacates && instance.options.spares_content;
         }
 
-        // The agent was stopped, and the container has gone on without it.
+        // The agent was stopped, and the container has gone on without it, or has written as the machine shut down.
         let is_unwatched = report.phase.is_alive()
             && self.standing(host) != Standing::Up
-            && self.hosts.get(host).is_some_and(|record| record.is_away);
+            && self.hosts.get(host).is_some_and(Host::is_unwatched);
         report.has_only_empty_volumes() && !is_unwatched
     }
 
