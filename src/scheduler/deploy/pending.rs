@@ -36,6 +36,7 @@ pub struct ChangeRequest {
 }
 
 /// What a server has done with a change.
+#[expect(clippy::large_enum_variant, reason = "a command has only one")]
 pub enum Sent {
     /// Nothing: it was a dry run, and this is what would happen.
     DryRun(Vec<Decision>),

@@ -17,11 +17,11 @@ fn project<'a>(host: &'a Host, name: &'a str, services: &str) -> Project<'a> {
 }
 
 pub(super) fn print_every_line_and_exit(host: &Host) {
-    let services = r#"
+    let services = r"
   unlogged: {<<: [*all, *far], command: [printf, 'first\nlast'], logging: {driver: none}}
   rotated: {<<: *all, command: seq 2000, logging: {driver: json-file, options: {max-size: 10k, max-file: '1'}}}
   terminal: {<<: *all, command: [printf, 'a\nb'], tty: true}
-  crashing: {<<: [*all, *far], command: [sh, -c, 'printf run; exit 7'], restart: 'on-failure:2'}"#;
+  crashing: {<<: [*all, *far], command: [sh, -c, 'printf run; exit 7'], restart: 'on-failure:2'}";
     let project = project(host, "attached", services);
     let lines_of = |service: &str| project.shell(&format!("of {service}")).stdout;
 

@@ -170,7 +170,7 @@ impl<'s, 'a> Follower<'s, 'a> {
             }
             (Some(Note::Started), Run::Streamed) => {}
             (Some(Note::Started), _) | (Some(Note::Exited(_)), Run::Idle) => {
-                self.enter(Run::Unread)
+                self.enter(Run::Unread);
             }
             (Some(Note::Exited(exit)), _) => Box::pin(self.end_run(exit)).await?,
             (None, _) if self.container.track.borrow().is_removed => return Ok(false),

@@ -153,7 +153,7 @@ mod tests {
     /// The address of the container that accepts a connection from `client` to `address`.
     async fn receiver(client: &Server, address: IpAddr, servers: &[&Server]) -> IpAddr {
         let _open = connect(&client.namespace, address).await.unwrap();
-        let deadline = std::time::Instant::now() + LIMIT;
+        let deadline = base::time::now() + LIMIT;
         loop {
             for server in servers {
                 server.tcp.set_nonblocking(true).unwrap();
@@ -161,7 +161,7 @@ mod tests {
                     return server.addresses[0];
                 }
             }
-            assert!(std::time::Instant::now() < deadline, "nobody has accepted it");
+            assert!(base::time::now() < deadline, "nobody has accepted it");
         }
     }
 

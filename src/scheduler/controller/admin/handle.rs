@@ -301,9 +301,8 @@ impl Admin {
                 Command { project: name, change, sender, state: &state, records: &records };
             command.describe_version(&mut changed);
             let dns = dns_after(&state, name, change, &changed.project);
-            let revision = changed.project.revision;
-            let mut accepted =
-                Accepted { revision, relocation, conversions, dns, ..Accepted::default() };
+            let mut accepted = Accepted { relocation, conversions, dns, ..Accepted::default() };
+            accepted.revision = changed.project.revision;
             accepted.warnings = standby.warnings;
             if let Change::Up(deployment) = change {
                 command.review_deployment(deployment, &changed, &mut accepted)?;
@@ -325,10 +324,7 @@ impl Admin {
             }
             accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
             if is_dry_run {
-                assume_brought_home(&mut state, name, change, blob);
-                if let Some(record) = standby.record {
-                    planner::standby::assume_done(&mut state, name, record);
-                }
+                assume_data_moved(&mut state, (name, change), standby.record, blob);
                 accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
                 return Ok(accepted);
             }
@@ -675,6 +671,19 @@ fn templates(
 ) -> BTreeMap<String, String> {
     let meant = project.services.iter().filter(|(name, service)| is_meant(name, service));
     meant.map(|(name, service)| (name.clone(), service.template.clone())).collect()
+}
+
+/// Lets a dry run begin with the data where the command is going to put it.
+fn assume_data_moved(
+    state: &mut State,
+    (name, change): (&str, &Change),
+    standby: Option<Standby>,
+    blob: impl Fn(&str) -> Option<Raw>,
+) {
+    assume_brought_home(state, name, change, blob);
+    if let Some(record) = standby {
+        planner::standby::assume_done(state, name, record);
+    }
 }
 
 /// Whether a command for this project needs a record. The containers of other projects don't matter.

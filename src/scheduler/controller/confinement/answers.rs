@@ -64,11 +64,12 @@ mod tests {
     #[tokio::test]
     async fn reading_fails_after_the_last_bytes_only_if_the_work_has_failed() {
         let tasks = Tasks::new();
-        for fails in [false, true] {
+        for result in [Ok(()), Err(io::Error::other("the host is lost"))] {
+            let fails = result.is_err();
             let (near, mut far) = tokio::io::duplex(64);
             let work = async move {
                 far.write_all(b"line").await?;
-                if fails { Err(io::Error::other("the host is lost")) } else { Ok(()) }
+                result
             };
             let mut read = Vec::new();
             let ended = answered_by(work.boxed(), near, &tasks).read_to_end(&mut read).await;

@@ -117,27 +117,32 @@ impl Docker {
         let Some(engine) = self.cache.lock().connected() else { return Ok(()) };
         let folder = self.left_behind_folder();
         let mut result = Ok(());
-        for (name, Note { project, instance, id, target }) in read(&folder) {
+        for (name, note) in read(&folder) {
             let attempt = async {
                 // A container that is still there may be wanted again. Its next removal writes a new note.
-                let found = engine.inspect(&id).await;
+                let found = engine.inspect(&note.id).await;
                 if found.map_err(|error| VolumeError(error.to_string()))?.is_none() {
-                    let kept = keep_left_behind(&project, &instance, &target, &name).await?;
-                    if let Some(volume) = kept {
-                        tracing::warn!(
-                            instance,
-                            path = target,
-                            volume,
-                            "a replica has gone on without the content of its anonymous volume"
-                        );
-                        self.touch(None);
-                    }
+                    self.keep_content(&name, &note).await?;
                 }
                 fs::remove_file(folder.join(&name)).map_err(VolumeError::from)
             };
             result = result.and(Box::pin(attempt).await);
         }
         result
+    }
+
+    async fn keep_content(&self, name: &str, note: &Note) -> std::result::Result<(), VolumeError> {
+        let Note { project, instance, target, .. } = note;
+        if let Some(volume) = keep_left_behind(project, instance, target, name).await? {
+            tracing::warn!(
+                instance,
+                path = target,
+                volume,
+                "a replica has gone on without the content of its anonymous volume"
+            );
+            self.touch(None);
+        }
+        Ok(())
     }
 }
 

@@ -76,11 +76,13 @@ pub(crate) fn replicas_with(state: &State, transfer: &Transfer) -> Vec<MovedRepl
             let (mut moving, mut is_needed) = (Vec::new(), false);
             for &(name, service) in &group {
                 let numbers = owners(view.name, (name, service), transfer);
-                for copy in view.copies(name) {
-                    if !is_spread(&view, &group) || numbers.contains(&copy.instance.number) {
-                        is_needed |= may_have_content(&view, service, copy);
-                        moving.push(copy);
-                    }
+                let moves_all = !is_spread(&view, &group);
+                let copies = view.copies(name).iter();
+                for copy in
+                    copies.filter(|copy| moves_all || numbers.contains(&copy.instance.number))
+                {
+                    is_needed |= may_have_content(&view, service, copy);
+                    moving.push(copy);
                 }
             }
             if is_needed {
