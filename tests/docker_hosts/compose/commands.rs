@@ -53,7 +53,7 @@ const STEPS: &[(&str, &str)] = &[
         "compose pause db; compose ps --status paused --services; compose pause db || echo $?",
         "db\n1",
     ),
-    ("compose unpause db; compose exec -T db sh -c 'echo a | tee /data/file >/anonymous/file'", ""),
+    ("compose unpause db; compose exec -T db sh -c 'echo a >/data/file'", ""),
     (
         "SIZE=2m compose up -d </dev/null >out; docker volume inspect -f {{.Options.o}} current_data",
         "size=1m",
@@ -179,6 +179,10 @@ fn commands_work_as_with_docker_compose() {
     assert_eq!(h2.run("docker images -q current-quiet").stdout, "");
     app.shell("cd -P .; compose up -d db");
     app.fails("compose up -d db", &["COMPOSE_PROJECT_NAME=release"]);
+    // Docker Compose would go on, and give the service an empty anonymous volume.
+    app.shell("compose -p release exec -T db touch /anonymous/file");
+    app.fails("SIZE=2m compose -p release up -d -y db", &["--renew-anon-volumes"]);
+    app.shell("compose -p release start db; compose -p release exec -T db test -e /anonymous/file");
     app.shell("compose -p release down -v");
 
     move_paths(h1, h2);
