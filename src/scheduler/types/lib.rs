@@ -48,6 +48,7 @@ pub mod redact;
 mod sample;
 pub mod saved_logs;
 pub mod secrets;
+mod socket_proxies;
 pub mod standby;
 mod state;
 mod summary;
@@ -77,6 +78,7 @@ pub use records::{
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,
 };
+pub use socket_proxies::proxy_warnings;
 pub use state::{ByProject, Concerns, Standing, State};
 pub use summary::{PROBLEMS_MAX, Summary, Trouble, refused_routes};
 pub use usage::{HostFigures, ServiceUse, Usage};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use client::{Raw, Record as _, Stored};
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::secrets::Secrets;
-use fleet_types::{Project, State, keys};
-use planner::commands::{Changed, LostVariables, proxy_warnings};
+use fleet_types::{Project, State, keys, proxy_warnings};
+use planner::commands::{Changed, LostVariables};
 
 use super::error::{AdminError, refuse};
 use super::sender::Sender;
@@ -82,8 +82,7 @@ impl<'a> Command<'a> {
         }
         accepted.warnings.extend(lost.defaulted_sentence());
         accepted.warnings.extend(self.too_few_servers(deployment));
-        let after = (self.project, &changed.project);
-        accepted.warnings.extend(proxy_warnings(self.state, after, &blob));
+        accepted.warnings.extend(self.proxy_warnings(changed));
 
         accepted.changes = differences::summaries(before, &changed.project, deployment, &blob);
         for (service, paths) in &changed.kept_modes {
@@ -96,6 +95,19 @@ impl<'a> Command<'a> {
             *summary = if summary.is_empty() { text } else { format!("{summary}; {text}") };
         }
         Ok(())
+    }
+
+    fn proxy_warnings(&self, changed: &Changed) -> Vec<String> {
+        proxy_warnings(self.state, (self.project, &changed.project), &|project, id| {
+            if project == self.project {
+                return changed.blobs.get(id).or(self.stored_blob(id));
+            }
+            // A confined sender learns nothing about other projects.
+            if self.sender.is_confined {
+                return None;
+            }
+            Some(&self.records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+        })
     }
 
     /// A service that elects through `x-store` can't fail over without a quorum of the servers.

@@ -16,7 +16,6 @@ mod release;
 mod rollback_effects;
 mod route_changes;
 mod shared_volumes;
-mod socket_proxies;
 mod variables;
 
 pub use brought_home::assume_brought_home;
@@ -30,5 +29,4 @@ pub(crate) use refusal::refuse;
 pub use rollback_effects::rollback_effects;
 pub use route_changes::route_changes;
 pub use shared_volumes::with_implied_singletons;
-pub use socket_proxies::proxy_warnings;
 pub use variables::LostVariables;
