@@ -78,7 +78,7 @@ fn has_gone_on(present: &State, saved: &State, name: &str) -> bool {
     };
     let has_moved = recorded()
         .any(|(volume, record)| saved.volumes.get(volume).is_some_and(|old| old.id != record.id));
-    if is_renamed || has_moved {
+    if is_renamed || has_moved || present.has_moved_replica_data(saved, name) {
         return true;
     } else if !replicating(present, name).is_empty() {
         return !has_same_copies(present, saved, name);

@@ -26,7 +26,8 @@ fn another_host_keeps_the_backups_and_takes_the_services_over() {
     start_cluster(&[h1, h2], 1);
     let app = Project::new(h1, "app", APP);
     app.shell("portolan node label h2 data=yes; PAUSE=1ms compose up -d");
-    assert!(h1.try_run("portolan status").contains("no backup: app/queue, app_data"));
+    // The anonymous volume of `queue` is still empty, so it isn't named.
+    h1.wait_for_text("portolan status || true", "no backup: app_data", seconds(30));
     app.fails("portolan backup now db", &["the pause has reached its limit of 1ms"]);
     app.fails("portolan backup now dump", &["the command has exited with code 1"]);
     app.fails("portolan status", &["the backup of app/db has failed", "share its site"]);

@@ -7,7 +7,7 @@ use fleet_types::standby::{
     Support, SwitchStep, condition,
 };
 use fleet_types::template::NamedVolume;
-use fleet_types::volumes::{Intent, Kind, VolumeChange};
+use fleet_types::volumes::{Intent, Kind, Luggage, VolumeChange};
 use fleet_types::{Project, Standing, Wanted};
 use serde_json::json;
 
@@ -241,6 +241,19 @@ fn existing_data_moves_in_and_out_only_with_convert_and_while_its_services_are_s
     assert_eq!(case.fleet.ordered(Wanted::Stop), ["cache-1 db-1 files-1"]);
     assert!(case.fleet.state.standbys.is_empty());
     assert!(!case.fleet.state.assignments["p"]["h1"].instances["p-db-1"].spec.uses_standby);
+}
+
+#[test]
+fn anonymous_volumes_that_a_move_has_left_without_a_container_refuse_the_conversion() {
+    let mut case = Case::new(3);
+    case.send(&up(deployment(None))).unwrap();
+    let assignments = case.fleet.state.assignments.get_mut("p").unwrap();
+    let cache = assignments.values_mut().find_map(|own| own.instances.get_mut("p-cache-1"));
+    let volumes = [("/data".to_owned(), "v".to_owned())].into();
+    cache.unwrap().luggage = Some(Luggage { transfer: 1, volumes });
+
+    let refusal = case.submit(&converting(Some(automatic()))).unwrap_err();
+    assert!(refusal.contains("p-cache-1 without a container"), "{refusal}");
 }
 
 #[test]

@@ -215,6 +215,15 @@ impl Command<'_> {
         let mut existing = Vec::new();
         // The former active host may still list a lost part, and may never come back.
         for part in &record.missing_parts() - &record.lost_parts {
+            // A conversion finds anonymous volumes through their containers.
+            if matches!(part, Part::Anonymous { .. })
+                && let Some(container) = self.finder.state.replica_with_luggage(self.finder.name)
+            {
+                return refuse(format!(
+                    "a move has left the anonymous volumes of {container} without a container; start it before x-standby takes them"
+                ));
+            }
+
             let hosts = self.hosts_with(&part);
             let home = &record.active.name;
             match (hosts.iter().find(|host| *host != home), &part) {

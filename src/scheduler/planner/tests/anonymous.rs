@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::check::check;
 use crate::plan::plan;
+use crate::snapshots::kept;
 use crate::testing::Fleet;
 use crate::transfers::{Facts, advance};
 
@@ -323,4 +324,53 @@ fn a_new_home_host_gets_the_volumes_that_have_content() {
         }
         assert_eq!(fleet.hosts("cache"), "h3");
     }
+}
+
+#[test]
+fn the_restore_of_a_snapshot_takes_no_move_back() {
+    let mut fleet = fleet(&cache(json!({})), false);
+    let before = fleet.state.clone();
+    assert!(kept(&fleet.state, &before).projects.is_empty());
+
+    fleet.begin_move(CACHE);
+    let during = fleet.state.clone();
+    assert!(kept(&fleet.state, &before).projects.contains("p"));
+
+    fleet.advance_transfer(Some(Ok(())));
+    fleet.settle();
+    fleet.report_volume(CACHE, false);
+    for (saved, stays) in [(&before, true), (&during, true), (&fleet.state, false)] {
+        assert_eq!(kept(&fleet.state, saved).projects.contains("p"), stays);
+    }
+}
+
+#[test]
+fn after_a_failover_a_snapshot_takes_a_replica_back_only_while_it_is_empty() {
+    for is_empty in [true, false] {
+        let mut fleet = fleet(&cache(json!({})), true);
+        let before = fleet.state.clone();
+        fleet.cut(&["h1"], 3600);
+        fleet.bring_back("h1");
+        fleet.state.statuses.get_mut("p").unwrap().remove("h1");
+        fleet.report_volume(CACHE, is_empty);
+        assert_eq!(kept(&fleet.state, &before).projects.is_empty(), is_empty);
+    }
+}
+
+#[test]
+fn only_an_anonymous_volume_with_content_lacks_a_backup() {
+    for is_empty in [true, false] {
+        let notes = fleet_types::backups::notes(&fleet(&cache(json!({})), is_empty).state);
+        assert_eq!(notes.concat().contains("no backup: p/cache"), !is_empty, "{notes:?}");
+    }
+}
+
+#[test]
+fn a_parked_volume_is_listed_with_the_service_that_waits_for_it() {
+    let mut fleet = fleet(&cache(json!({})), false);
+    fleet.begin_move(CACHE);
+    let listed = &mut fleet.state.hosts.get_mut("h1").unwrap().volumes;
+    listed.insert("of-p-cache-1.parked".to_owned(), None);
+    let views = fleet_types::volumes::volumes(&fleet.state);
+    assert_eq!(Vec::from_iter(&views[0].users), ["p/cache"]);
 }

@@ -175,7 +175,10 @@ pub fn notes(state: &State) -> Vec<String> {
                 let patterns = service.placement.copy_volumes.keys().map(|pattern| &pattern.0);
                 parts.extend(local.chain(patterns).cloned().map(Part::Volume));
             }
-            if last.is_none() && service.placement.stays.is_some() {
+            if last.is_none()
+                && service.placement.stays.is_some()
+                && !state.are_replicas_empty(project, name)
+            {
                 lacking.insert(format!("{project}/{name}"));
             }
         }

@@ -11,6 +11,7 @@
 //!   [spares content](crate::OrderOptions::spares_content), and the planner takes it back if there is some.
 //! - **A failover can miss the last writes**, because a lost host can't be asked. If it returns, it keeps them as a volume
 //!   that was [left behind](left_behind_name).
+//! - **No prune deletes the volumes of a replica that a move has left without a container.** Its host [parks](parked_name) them.
 
 use std::collections::BTreeMap;
 
@@ -61,6 +62,13 @@ pub struct Luggage {
     pub volumes: BTreeMap<String, String>,
 }
 
+impl Instance {
+    /// Whether only this record tells which anonymous volumes its next container gets.
+    pub fn has_luggage(&self) -> bool {
+        self.luggage.as_ref().is_some_and(|luggage| !luggage.volumes.is_empty())
+    }
+}
+
 impl Report {
     /// Whether the container has anonymous volumes, and all of them are empty.
     pub fn has_only_empty_volumes(&self) -> bool {
@@ -77,8 +85,7 @@ impl State {
         instance: &Instance,
         report: &Report,
     ) -> bool {
-        let has_luggage = instance.luggage.as_ref().is_some_and(|kept| !kept.volumes.is_empty());
-        if has_luggage || !service.placement.stays_only_for_anonymous() {
+        if instance.has_luggage() || !service.placement.stays_only_for_anonymous() {
             return false;
         }
 
@@ -110,6 +117,63 @@ impl State {
         let report = status.and_then(|status| status.reports.get(container));
         !report.is_some_and(|report| self.has_only_empty_volumes(service, host, instance, report))
     }
+
+    /// Whether a service has replicas, and none of them [has data of its own](Self::has_own_data).
+    pub(crate) fn are_replicas_empty(&self, project: &str, service: &str) -> bool {
+        let all = self.instances_of(project);
+        let mut own = all.filter(|(_, _, instance)| instance.service == service).peekable();
+        own.peek().is_some() && own.all(|(host, name, _)| !self.has_own_data(project, host, name))
+    }
+
+    /// Whether the records of an `earlier` state would start a replica of a project without its present anonymous volumes.
+    pub fn has_moved_replica_data(&self, earlier: &Self, project: &str) -> bool {
+        let Some(record) = earlier.projects.get(project) else { return false };
+
+        // The record of a move outlasts a restore, and has to fit those of its replicas.
+        let mut moving = self.transfers.open().flat_map(|transfer| &transfer.replicas);
+        if moving.any(|replica| replica.project == project)
+            || [self, earlier].iter().any(|state| state.replica_with_luggage(project).is_some())
+        {
+            return true;
+        }
+
+        let mut hosts_then = BTreeMap::<_, Vec<_>>::new();
+        for (host, _, instance) in earlier.instances_of(project) {
+            hosts_then.entry((&instance.service, instance.number)).or_default().push(host);
+        }
+        self.instances_of(project).any(|(host, name, instance)| {
+            let Instance { service, number, run, .. } = instance;
+            let was_wanted = record
+                .services
+                .get(service)
+                .is_some_and(|then| !then.is_global && *number <= then.replicas);
+            let was_here = hosts_then.get(&(service, *number)).is_some_and(|all| *all == [host]);
+            run.is_none() && was_wanted && !was_here && self.has_own_data(project, host, name)
+        })
+    }
+
+    /// The name of a replica of a project that [has luggage](Instance::has_luggage).
+    pub fn replica_with_luggage(&self, project: &str) -> Option<&String> {
+        self.instances_of(project)
+            .find(|(_, _, instance)| instance.has_luggage())
+            .map(|(_, name, _)| name)
+    }
+
+    /// The instances of a project, each after its host and its name.
+    pub(super) fn instances_of<'a>(
+        &'a self,
+        project: &str,
+    ) -> impl Iterator<Item = (&'a String, &'a String, &'a Instance)> + use<'a> {
+        let assignments = self.assignments.get(project).into_iter().flatten();
+        assignments.flat_map(|(host, assignment)| {
+            assignment.instances.iter().map(move |(name, instance)| (host, name, instance))
+        })
+    }
+}
+
+/// The name of the volume that has the content of an anonymous one while that is [`Luggage`] without a container.
+pub fn parked_name(volume: &str) -> String {
+    format!("{volume}.parked")
 }
 
 /// The name for the content of a container's anonymous volume at `target`, after its replica has gone on without it.

@@ -24,7 +24,7 @@ mod twins;
 pub mod view;
 
 pub(crate) use anonymous::left_behind;
-pub use anonymous::{AnonymousVolume, Luggage, MovedReplica, left_behind_name};
+pub use anonymous::{AnonymousVolume, Luggage, MovedReplica, left_behind_name, parked_name};
 pub use change::{Conversion, ConversionPlan, Intent, VolumeChange};
 pub use records::{
     KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::anonymous::parked_name;
 use super::records::{Transfer, incoming_for};
 use crate::records::CopyData;
 use crate::state::{Standing, State};
@@ -57,8 +58,24 @@ pub enum Role {
     Incoming,
 }
 
+/// The services whose replicas wait for parked volumes, by the names of these and their hosts.
+fn users_of_parked(state: &State) -> BTreeMap<(String, &String), BTreeSet<String>> {
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for project in state.assignments.keys() {
+        for (host, _, instance) in state.instances_of(project) {
+            for volume in instance.luggage.iter().flat_map(|luggage| luggage.volumes.values()) {
+                let user = format!("{project}/{}", instance.service);
+                users.entry((parked_name(volume), host)).or_default().insert(user);
+            }
+        }
+    }
+    users
+}
+
 /// Lists the named volumes of all hosts.
 pub fn volumes(state: &State) -> Vec<VolumeView> {
+    let parked = users_of_parked(state);
+
     // Each host has its own volume for a global service, and reaches that of a file server.
     let mut users = BTreeMap::<String, Vec<(String, bool)>>::new();
     for (project, record) in &state.projects {
@@ -83,7 +100,8 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
         let users = users.get(name.as_str()).map_or(&[][..], Vec::as_slice);
         let is_recorded = state.volumes.get(name).is_some_and(|record| record.host == *host);
         let users = users.iter().filter(|(_, is_spread)| is_recorded || *is_spread);
-        let users: BTreeSet<_> = users.map(|(user, _)| user.clone()).collect();
+        let waiting = parked.get(&(name.clone(), host)).into_iter().flatten();
+        let users: BTreeSet<_> = users.map(|(user, _)| user).chain(waiting).cloned().collect();
         let transfer = state.transfers.list.iter().rfind(|transfer| {
             transfer.volumes.contains(name)
                 && (transfer.to == *host || transfer.from.as_ref() == Some(host))
