@@ -15,8 +15,7 @@ use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use deploy::Fleet;
 use engines::volumes::Remote;
-use fleet_types::api::ProjectView;
-use fleet_types::standby::Standby;
+use fleet_types::api::{ContainerView, FleetView, ProjectView};
 use fleet_types::{OwnData, Placement};
 use tokio::time::timeout;
 
@@ -211,7 +210,7 @@ async fn remove(
     let restores = flags.restore;
     let fleet = Fleet::new(api.clone(), false);
     let projects = empty_without_projects(fleet.projects().await)?;
-    let standbys = empty_without_projects(fleet.hosts().await)?.standbys;
+    let before = empty_without_projects(fleet.hosts().await)?;
     let answer = api.delete(ApiPath::named("internal/node/", name), &[]).await;
     let host: Host = answer.context("Error removing the host")?.json()?;
     console.print(format_args!(
@@ -225,7 +224,7 @@ async fn remove(
         console.print(format_args!("The newest data may be only in {names}. Keep that disk."))?;
     }
     for view in &projects {
-        has_data |= explain_project(view, standbys.get(&view.name), &host.name, restores, console)?;
+        has_data |= explain_project(view, &before, &host.name, restores, console)?;
     }
     if host.runs_server || host.raft.is_some() {
         let advice = if has_data {
@@ -258,13 +257,15 @@ async fn remove(
 /// Says what a project has had on a removed host. Returns whether it still needs data from there.
 fn explain_project(
     view: &ProjectView,
-    standby: Option<&Standby>,
+    fleet: &FleetView,
     host: &str,
     restores: bool,
     console: &mut Console<'_>,
 ) -> Result<bool> {
     let mut services = BTreeSet::new();
     let mut has_data = false;
+    let is_unwatched = fleet.hosts.get(host).is_none_or(|own| own.host.is_unwatched());
+    let standby = fleet.standbys.get(&view.name);
     let moved = standby.filter(|record| !record.parts.is_empty() && record.active.name != host);
     for container in view.containers.iter().filter(|container| container.host == host) {
         services.insert(container.instance.service.as_str());
@@ -284,8 +285,7 @@ fn explain_project(
                 container.name
             ))?;
         }
-        let loses_data = !waits && !container.report.has_only_empty_volumes();
-        if loses_data && let Some(why) = &container.report.keeps_data {
+        if !waits && let Some(why) = own_data(container, is_unwatched) {
             let text = format!(
                 "{} starts elsewhere without its data on that host: it {why}.",
                 container.name
@@ -317,9 +317,47 @@ fn explain_project(
     Ok(has_data)
 }
 
+/// Why a replica may have data that it gives up with its host. Without an agent, a container that runs writes unseen.
+fn own_data(container: &ContainerView, is_unwatched: bool) -> Option<&str> {
+    let ContainerView { instance, report, .. } = container;
+    if instance.has_luggage() {
+        return Some("has anonymous volumes from a move");
+    }
+
+    let may_have_written = is_unwatched && report.phase.is_alive();
+    if report.has_only_empty_volumes() && !may_have_written {
+        return None;
+    }
+    report.keeps_data.as_deref()
+}
+
 #[cfg(test)]
 mod tests {
+    use fleet_types::Phase;
+    use fleet_types::volumes::Luggage;
+
     use super::*;
+
+    #[test]
+    fn an_anonymous_volume_is_lost_data_unless_it_is_known_to_be_empty() {
+        for (is_empty, phase, is_unwatched, has_data) in [
+            (true, Phase::Running, false, false),
+            (true, Phase::Running, true, true),
+            (true, Phase::Exited, true, false),
+            (false, Phase::Exited, false, true),
+        ] {
+            let mut container = ContainerView::default();
+            container.report.phase = phase;
+            container.report.keeps_data = Some("has an anonymous volume".to_owned());
+            container.report.anonymous.entry("/data".to_owned()).or_default().is_empty = is_empty;
+            assert_eq!(own_data(&container, is_unwatched).is_some(), has_data, "{container:?}");
+        }
+
+        let mut moved = ContainerView::default();
+        let volumes = [("/data".to_owned(), "v".to_owned())].into();
+        moved.instance.luggage = Some(Luggage { transfer: 1, volumes });
+        assert!(own_data(&moved, false).is_some());
+    }
 
     #[test]
     fn a_busy_or_failing_server_does_not_mean_that_the_host_has_no_data() {
