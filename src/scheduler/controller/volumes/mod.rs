@@ -4,6 +4,8 @@
 
 mod admin;
 mod lead;
+#[cfg(test)]
+mod tests;
 mod write;
 
 pub(crate) use lead::{Lead, explain};

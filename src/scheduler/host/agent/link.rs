@@ -427,16 +427,134 @@ async fn pass_on_candidates(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use base::codec;
+    use base::model::{
+        Answer, Command, Consistency, Index, KvEntry, KvOp, KvVerb, Query, Read, Reply, SessionId,
+        TxnOp, Written,
+    };
+    use bytes::Bytes;
+    use client::{Backend, Record, Request, Response};
+    use parking_lot::Mutex;
 
-    #[test]
-    fn an_earlier_release_is_told_of_no_empty_volume() {
+    use super::*;
+    use crate::simulated::Engine;
+
+    /// A store that has only the record of the host's lease, and notes the last value that is set.
+    #[derive(Clone)]
+    struct Store {
+        is_upgraded: bool,
+        lease: SessionId,
+        last_value: Arc<Mutex<Bytes>>,
+    }
+
+    impl Store {
+        fn new(is_upgraded: bool) -> Self {
+            Self { is_upgraded, lease: SessionId::new_lease(), last_value: Arc::default() }
+        }
+
+        fn agent(&self) -> HostAgent {
+            let [name, id, address] = ["h1"; 3].map(str::to_owned);
+            HostAgent { client: Client::local(self.clone()), name, id, address }
+        }
+
+        fn last<T: Record>(&self) -> T {
+            T::decode(&self.last_value.lock()).unwrap()
+        }
+
+        fn write(&self, command: Command) -> Reply {
+            let Command::Txn(operations) = command else { return Reply::Session(self.lease) };
+            for operation in operations {
+                if let TxnOp::Kv(KvOp { verb: KvVerb::Set { value, .. }, .. }) = operation {
+                    *self.last_value.lock() = value;
+                }
+            }
+            Reply::Txn(Ok(Vec::new()))
+        }
+
+        fn read(&self, query: Query) -> Answer {
+            let Query::Kv(key) = query else { return Answer::Kv(Vec::new()) };
+            Answer::Kv(vec![Arc::new(KvEntry {
+                key: key.into(),
+                value: Bytes::new(),
+                flags: 0,
+                session: Some(self.lease),
+                lock_index: 1,
+                create: Index(1),
+                modify: Index(1),
+            })])
+        }
+    }
+
+    impl Backend for Store {
+        fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {
+            let response = match request {
+                Request::Write(command) => {
+                    let reply = self.write(codec::decode(&command).unwrap());
+                    Response::Written(Written { reply, index: Index(1) })
+                }
+                Request::Read(query, _) => Response::Read(Read {
+                    answer: Arc::new(self.read(query)),
+                    index: Index(1),
+                    known_leader: true,
+                    last_contact: Duration::ZERO,
+                }),
+                _ => return Box::pin(std::future::pending()),
+            };
+            Box::pin(std::future::ready(Ok(response)))
+        }
+
+        fn changed_now(&self, _: &Query, _: Consistency) -> Option<Index> {
+            None
+        }
+
+        fn last_contact(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn leader_changed(&self) -> BoxFuture<'_, ()> {
+            Box::pin(std::future::pending())
+        }
+
+        fn supports(&self, feature: Feature) -> bool {
+            self.is_upgraded || feature != Feature::Standby
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_earlier_release_is_told_of_no_empty_volume() {
         let mut status = Status::default();
         let report = status.reports.entry("c".to_owned()).or_default();
         report.anonymous.entry("/data".to_owned()).or_default().is_empty = true;
-        let mut statuses = Statuses::from([("p".into(), Arc::new(status))]);
+        let statuses = Some(Statuses::from([("p".into(), Arc::new(status))]));
+        let observed = watch::Sender::new(Observed { statuses, ..Observed::default() });
 
-        call_no_volume_empty(&mut statuses);
-        assert!(!statuses["p"].reports["c"].anonymous["/data"].is_empty);
+        for is_upgraded in [false, true] {
+            let store = Store::new(is_upgraded);
+            let agent = store.agent();
+            let options = LeaseOptions { purpose: "test", node: "h1", ttl: LEASE_TTL };
+            let lease = Lease::create(&agent.client, options).await.unwrap();
+            let publish = Box::pin(agent.publish(&lease, None, observed.subscribe()));
+            assert!(timeout(LINGER, publish).await.is_err(), "it waits for the next change");
+            assert_eq!(
+                store.last::<Status>().reports["c"].anonymous["/data"].is_empty,
+                is_upgraded
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_record_tells_a_shutdown_of_the_machine_from_a_stop_of_the_agent() {
+        for is_shut_down in [false, true] {
+            let engine = Engine::new("h1", Duration::ZERO);
+            if is_shut_down {
+                engine.shut_down();
+            }
+
+            let store = Store::new(true);
+            store.agent().record_stop(&engine, Host::default()).await;
+            let host: Host = store.last();
+            assert_eq!((host.is_shut_down, host.is_away), (is_shut_down, !is_shut_down));
+            assert!(host.is_unwatched());
+        }
     }
 }
