@@ -120,6 +120,11 @@ impl Subscriber {
 pub struct StartGate(Arc<Mutex<Vec<Weak<Subscriber>>>>);
 
 impl StartGate {
+    /// Whether any command has subscribed. If not, the host need not look up what it would announce.
+    pub fn has_subscribers(&self) -> bool {
+        self.0.lock().iter().any(|subscriber| subscriber.strong_count() > 0)
+    }
+
     /// Announces a start to its subscribers, and returns when they have answered, or after `wait_max`.
     pub async fn announce(&self, project: &str, service: &str, start: &Start, wait_max: Duration) {
         let mut subscribers: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
@@ -311,7 +316,9 @@ mod tests {
             sleep(Duration::from_secs(2)).await;
             drop(subscription);
         };
+        assert!(gate.has_subscribers());
         assert_eq!(tokio::join!(delay(&gate, "shop", "web"), ending).0, 2);
+        assert!(!gate.has_subscribers());
         assert_eq!(delay(&gate, "shop", "web").await, 0);
     }
 }

@@ -213,6 +213,12 @@ pub trait Runtime: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// Lets each `up` that shows a container attach to it before [`Self::start`], so that it gets the first lines. A
+    /// command that has fallen silent makes this take seconds.
+    fn announce_start(&self, _id: &str) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
     /// Starts a container that doesn't run. Secrets that a reboot has erased are written again first.
     fn start(
         &self,

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::time;
 use fleet_types::limits::ERROR_CHARS_MAX;
 use fleet_types::template::Template;
 use fleet_types::{Assignment, FailedHook, Instance};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -20,6 +20,8 @@ use crate::runtime::{Container, Creation, Runtime, RuntimeError};
 
 /// Maximum number of containers that are created or started at the same time.
 const CALLS_MAX: usize = 16;
+/// Maximum number of a project's starts that are announced or under way. An `up` has to attach to each in a limited time.
+const PROJECT_STARTS_MAX: usize = 16;
 /// The first and the longest pause after a failure.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -118,6 +120,16 @@ pub(super) struct Work<R> {
     tasks: JoinSet<(Key, Result<Done, RuntimeError>)>,
     ended: Vec<(Key, Result<Done, RuntimeError>)>,
     calls: Arc<Semaphore>,
+    /// The permits of each project that has a step under way.
+    starts: BTreeMap<String, Weak<Semaphore>>,
+}
+
+/// What a step has to wait for.
+struct Permits {
+    /// Those of the host, which all projects share.
+    calls: Arc<Semaphore>,
+    /// Those of the step's project.
+    starts: Arc<Semaphore>,
 }
 
 /// An error as a report has it.
@@ -131,8 +143,14 @@ fn pause(failures: u32) -> Duration {
 
 impl<R: Runtime> Work<R> {
     pub(super) fn new(runtime: Arc<R>) -> Self {
-        let calls = Arc::new(Semaphore::new(CALLS_MAX));
-        Self { runtime, memory: BTreeMap::new(), tasks: JoinSet::new(), ended: Vec::new(), calls }
+        Self {
+            runtime,
+            memory: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            ended: Vec::new(),
+            calls: Arc::new(Semaphore::new(CALLS_MAX)),
+            starts: BTreeMap::new(),
+        }
     }
 
     /// Whether a call for this key may begin. A new order doesn't wait for the pause of the last one.
@@ -320,11 +338,28 @@ impl<R: Runtime> Work<R> {
         }
     }
 
+    /// The permits that a step needs. `None` if it begins at once.
+    fn permits(&mut self, project: &str, step: &Step, input: &StepInput) -> Option<Permits> {
+        // A singleton must not wait, because its lease may end meanwhile. `post_start` would keep its permit too long.
+        let (instance, template) = input.with.as_ref()?;
+        let has_hook = matches!(step, Step::Start(_)) && !template.post_start.is_empty();
+        if instance.spec.is_singleton || has_hook {
+            return None;
+        }
+
+        self.starts.retain(|_, starts| starts.strong_count() > 0);
+        let known = self.starts.get(project).and_then(Weak::upgrade);
+        let starts = known.unwrap_or_else(|| Arc::new(Semaphore::new(PROJECT_STARTS_MAX)));
+        self.starts.insert(project.to_owned(), Arc::downgrade(&starts));
+        Some(Permits { calls: Arc::clone(&self.calls), starts })
+    }
+
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, input: StepInput) {
+        let permits = self.permits(&key.project, &step, &input);
         let StepInput { with, timeout, is_urgent, runs_pre_start } = input;
-        let (runtime, calls, names) =
-            (Arc::clone(&self.runtime), Arc::clone(&self.calls), key.clone());
+        let runtime = Arc::clone(&self.runtime);
+        let names = key.clone();
         let (sender, superseded) = oneshot::channel();
         let (post_start, is_left) = oneshot::channel();
         let memory = self.memory.entry(key.clone()).or_default();
@@ -341,12 +376,11 @@ impl<R: Runtime> Work<R> {
                 return Ok(Done::Step(Step::Wait));
             }
 
-            // A singleton must not wait, because its lease may end meanwhile. `post_start` would keep its permit too long.
-            let waits = with.as_ref().is_some_and(|(instance, template)| {
-                let has_hook = matches!(step, Step::Start(_)) && !template.post_start.is_empty();
-                !instance.spec.is_singleton && !has_hook
-            });
-            let _permit = if waits { calls.acquire().await.ok() } else { None };
+            // A start takes its permits by itself.
+            let _permit = match (&step, &permits) {
+                (Step::Start(_) | Step::Revive(_), _) | (_, None) => None,
+                (_, Some(permits)) => permits.calls.acquire().await.ok(),
+            };
             match (&step, &with) {
                 (Step::Create { predecessor }, Some((instance, template))) => {
                     let creation = Creation {
@@ -367,7 +401,7 @@ impl<R: Runtime> Work<R> {
                 (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
                     tokio::select! {
                         biased;
-                        started = runtime.start(id, template) => started?,
+                        started = start(&*runtime, id, template, permits.as_ref()) => started?,
                         _ = is_left, if !template.post_start.is_empty() => {}
                     }
                 }
@@ -443,6 +477,25 @@ impl<R: Runtime> Work<R> {
             self.memory.entry(key.clone()).or_default().take_in(&key, result);
         }
     }
+}
+
+/// Announces a start, and carries it out. The announcement waits for the project's `up`, which may be suspended or cut off,
+/// so it holds no permit that other projects need.
+async fn start(
+    runtime: &impl Runtime,
+    id: &str,
+    template: &Template,
+    permits: Option<&Permits>,
+) -> Result<(), RuntimeError> {
+    let _of_project = permit(permits.map(|permits| &*permits.starts)).await;
+    runtime.announce_start(id).await;
+
+    let _of_host = permit(permits.map(|permits| &*permits.calls)).await;
+    runtime.start(id, template).await
+}
+
+async fn permit(semaphore: Option<&Semaphore>) -> Option<SemaphorePermit<'_>> {
+    semaphore?.acquire().await.ok()
 }
 
 async fn stop(
@@ -616,5 +669,51 @@ mod tests {
             after(&mut work, MOMENT).await;
             assert_eq!(work.is_free(&key, order), expected);
         }
+    }
+
+    /// Creates the containers of a project, and begins their starts.
+    async fn start_replicas(work: &mut Work<Engine>, project: &str, count: usize) {
+        let template = Program::default().definition().template;
+        work.runtime.pull(&template, None).await.unwrap();
+        let with = Some((Instance::default(), Arc::new(template)));
+        for number in 0..count {
+            let key = Key::new(project, &format!("{project}-{number}"));
+            let input = StepInput { with: with.clone(), ..StepInput::default() };
+            work.start(key, Step::Create { predecessor: None }, input);
+        }
+        sleep(MOMENT).await;
+        work.collect();
+
+        let mut all = work.runtime.containers().await.unwrap();
+        for container in all.remove(project).unwrap_or_default().iter() {
+            let input = StepInput { with: with.clone(), ..StepInput::default() };
+            let step = Step::Start(container.report.id.clone());
+            work.start(Key::new(project, &container.instance), step, input);
+        }
+        sleep(MOMENT).await;
+    }
+
+    async fn running(work: &Work<Engine>, project: &str) -> usize {
+        let all = work.runtime.containers().await.unwrap();
+        let containers = all.get(project).into_iter().flat_map(|containers| containers.iter());
+        containers.filter(|container| container.report.phase == Phase::Running).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_up_delays_only_the_starts_of_its_own_project() {
+        let wait = Duration::from_secs(10);
+        let engine = Engine::new("h1", Duration::ZERO).with_silent_reader("shop", wait);
+        let mut work = Work::new(Arc::new(engine));
+        start_replicas(&mut work, "shop", 2 * CALLS_MAX).await;
+        start_replicas(&mut work, "blog", 1).await;
+        assert_eq!(running(&work, "blog").await, 1);
+        assert_eq!(running(&work, "shop").await, 0);
+
+        sleep(wait).await;
+        assert_eq!(
+            running(&work, "shop").await,
+            PROJECT_STARTS_MAX,
+            "the others are announced later"
+        );
     }
 }

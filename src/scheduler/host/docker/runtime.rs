@@ -277,8 +277,7 @@ impl Docker {
         }
     }
 
-    /// Lets each `up` that shows this container attach to it, so that it gets the first lines.
-    async fn announce_start(&self, id: &str, found: &ContainerInspectResponse) {
+    async fn announce_found(&self, id: &str, found: &ContainerInspectResponse) {
         let all = found.config.as_ref().and_then(|config| config.labels.as_ref());
         let Some((project, service)) = all.and_then(labels::compose_service) else { return };
         let started_at = found.state.as_ref().and_then(|state| state.started_at.clone());
@@ -408,10 +407,25 @@ impl Runtime for Docker {
         pre_start::remove(&*self.engine().await?, id).await
     }
 
+    async fn announce_start(&self, id: &str) {
+        if !self.options.starts.has_subscribers() {
+            return;
+        }
+
+        // The start meets the same errors, and reports them.
+        if let Ok(engine) = self.engine().await
+            && let Ok(Some(found)) = self.inspect_own(&engine, id).await
+            && !is_running(&found)
+            && self.check_gate(&found).is_ok()
+        {
+            self.announce_found(id, &found).await;
+        }
+    }
+
     async fn start(&self, id: &str, template: &Template) -> Result {
         let engine = self.engine().await?;
         let found = self.inspect_own(&engine, id).await?.ok_or_else(gone)?;
-        if found.state.as_ref().is_some_and(|state| state.running == Some(true)) {
+        if is_running(&found) {
             self.touch(Some(id));
             return self.wait_for_names(&engine, id).await;
         }
@@ -419,7 +433,6 @@ impl Runtime for Docker {
         self.bring_files(&found, template).await?;
         join_networks(&engine, &found, template).await?;
         self.follow_store(id, Some(&found)).await;
-        self.announce_start(id, &found).await;
         let started = engine.client.start_container(id, None).await;
         self.touch(Some(id));
         // A start that fails because the data has just been closed is not the container's fault.
@@ -514,6 +527,10 @@ impl Runtime for Docker {
     async fn take_over(&self, project: &str) -> Result<Vec<Container>> {
         Box::pin(self.stop_compose(project)).await
     }
+}
+
+fn is_running(container: &ContainerInspectResponse) -> bool {
+    container.state.as_ref().is_some_and(|state| state.running == Some(true))
 }
 
 fn grace_of(container: &ContainerInspectResponse) -> Duration {

@@ -27,6 +27,8 @@ pub struct Engine {
     latency: Duration,
     /// How long each `post_start` and `pre_stop` takes.
     hook_time: Duration,
+    /// The project whose starts wait for an `up` that doesn't answer, and for how long.
+    silent_reader: Option<(Arc<str>, Duration)>,
     created: Instant,
 }
 
@@ -39,6 +41,7 @@ impl Engine {
             changes: Arc::default(),
             latency,
             hook_time: Duration::ZERO,
+            silent_reader: None,
             created: time::now(),
         }
     }
@@ -47,6 +50,12 @@ impl Engine {
     #[must_use]
     pub fn with_hooks(self, hook_time: Duration) -> Self {
         Self { hook_time, ..self }
+    }
+
+    /// The same engine, on which the announcement of each start in `project` takes this long.
+    #[must_use]
+    pub fn with_silent_reader(self, project: &str, wait: Duration) -> Self {
+        Self { silent_reader: Some((project.into(), wait)), ..self }
     }
 
     async fn run_hook(&self) {
@@ -214,6 +223,14 @@ impl Runtime for Engine {
 
     async fn rename(&self, id: &str, name: &str) -> Result<()> {
         self.call(|machine, _| machine.rename(id, name)).await
+    }
+
+    async fn announce_start(&self, id: &str) {
+        let Some((project, wait)) = &self.silent_reader else { return };
+        let containers = self.machine.lock().listing.get(project).cloned().unwrap_or_default();
+        if containers.iter().any(|container| container.report.id == id) {
+            sleep(*wait).await;
+        }
     }
 
     async fn start(&self, id: &str, _: &Template) -> Result<()> {
