@@ -95,12 +95,14 @@ impl Process<'_> {
     ///
     /// The container must have been created with `Tty` for a terminal, and with `OpenStdin` and `StdinOnce`
     /// for input.
-    pub(super) async fn run_container(&self, console: &mut Console<'_>) -> Result<Option<u8>> {
-        self.attach(
-            Attachment { starts: true, passes_signals: true, passes_end: true, detach_keys: None },
-            console,
-        )
-        .await
+    pub(super) async fn run_container(
+        &self,
+        detach_keys: Option<&str>,
+        console: &mut Console<'_>,
+    ) -> Result<Option<u8>> {
+        let attachment =
+            Attachment { starts: true, passes_signals: true, passes_end: true, detach_keys };
+        self.attach(attachment, console).await
     }
 
     /// Attaches to a container, and returns its exit code. `None` if the user has detached.
@@ -111,8 +113,7 @@ impl Process<'_> {
     ) -> Result<Option<u8>> {
         let (id, engine) = (self.id, &self.fleet.connect(self.host).await.map_err(engine_error)?);
         let stdin = u8::from(self.streams.has_input);
-        let configured = deploy::client_setting("detachKeys").await.unwrap_or_default();
-        let keys = utf8_percent_encode(detach_keys.unwrap_or(&configured), NON_ALPHANUMERIC);
+        let keys = utf8_percent_encode(detach_keys.unwrap_or_default(), NON_ALPHANUMERIC);
         let path = format!(
             "/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}&detachKeys={keys}"
         );

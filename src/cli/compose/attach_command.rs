@@ -8,6 +8,7 @@ use engines::Engines as _;
 
 use super::attach::{Attachment, Process};
 use super::containers::engine_error;
+use super::docker_settings::docker_setting;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::terminal::Streams;
@@ -56,11 +57,16 @@ impl Attach {
             bail!("the input device is not a TTY; add --no-stdin");
         }
         let has_input = !self.no_stdin && config.open_stdin == Some(true);
+
+        let detach_keys = match self.detach_keys {
+            Some(keys) if !keys.is_empty() => Some(keys),
+            _ => docker_setting("detachKeys", invocation, console).await?,
+        };
         let attachment = Attachment {
             starts: false,
             passes_signals: self.sig_proxy != Some(false) && !has_terminal,
             passes_end: config.stdin_once == Some(true),
-            detach_keys: self.detach_keys.as_deref(),
+            detach_keys: detach_keys.as_deref(),
         };
         let process =
             Process { fleet: &fleet, host, id, streams: Streams { has_terminal, has_input } };

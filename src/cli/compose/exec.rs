@@ -9,6 +9,7 @@ use fleet_types::api::{ContainerView, ProjectView};
 
 use super::attach::Process;
 use super::containers::{Selection, engine_error};
+use super::docker_settings::docker_setting;
 use super::invocation::Invocation;
 use super::terminal::{self, Streams, TerminalFlags};
 
@@ -67,7 +68,7 @@ impl Exec {
                 .warn(format_args!("the container may have older files: {error:#}"), console)?;
         }
         let engine = fleet.connect(host).await.map_err(engine_error)?;
-        let detach_keys = deploy::client_setting("detachKeys").await;
+        let detach_keys = docker_setting("detachKeys", invocation, console).await?;
         let config = ExecConfig { detach_keys, ..self.config(invocation, streams)? };
         let exec = engine.create_exec(&report.id, config).await.map_err(engine_error)?;
         if self.detach {

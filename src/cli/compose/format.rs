@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Result, anyhow};
 use cli_base::columns::table;
+use cli_base::console::Console;
 use gtmpl::{Context, Func, FuncError, Template, Value as Go};
 use regex::Regex;
 use serde_json::Value;
+
+use super::docker_settings::docker_setting;
+use super::invocation::Invocation;
 
 /// The field of a row that has its labels one by one, for `{{.Label "name"}}`. JSON doesn't show it.
 const LABELS: &str = "LabelsByName";
@@ -59,10 +63,12 @@ pub(super) enum Format {
 impl Format {
     /// The format of a command without `--format`. `setting` names it in the Docker client's `config.json`.
     pub(super) async fn configured(
-        setting: &str,
+        setting: &'static str,
         parse: fn(&str) -> Result<Self, String>,
+        invocation: &Invocation,
+        console: &mut Console<'_>,
     ) -> Result<Self> {
-        let text = deploy::client_setting(setting).await;
+        let text = docker_setting(setting, invocation, console).await?;
         parse(text.as_deref().unwrap_or("table")).map_err(|why| {
             anyhow!(
                 "{setting} in Docker's config.json is invalid: {why}. Correct it, or pass --format"

@@ -20,6 +20,7 @@ mod conversion;
 mod cp;
 mod deployment;
 mod docker_client;
+mod docker_settings;
 mod down;
 mod engine_calls;
 mod events;

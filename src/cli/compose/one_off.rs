@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::attach::Process;
 use super::containers::{Selection, engine_error, is_conflict};
+use super::docker_settings::docker_setting;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::terminal::Streams;
@@ -58,14 +59,16 @@ impl OneOff<'_> {
     ) -> Result<Option<u8>> {
         let ContainerView { host, report, .. } = container;
         let process = Process { fleet: self.fleet, host, id: &report.id, streams };
+        let detach_keys = docker_setting("detachKeys", self.invocation, console).await?;
+        let detach_keys = detach_keys.as_deref();
         if hooks.is_empty() {
-            return process.run_container(console).await;
+            return process.run_container(detach_keys, console).await;
         }
 
         let engine = self.fleet.connect(host).await.map_err(engine_error)?;
         // A failed hook is reported at the end, and doesn't cut the user's command off.
         let hooks = async { Ok(run_hooks(&engine, &report.id, hooks).await) };
-        let (code, hooks) = tokio::try_join!(process.run_container(console), hooks)?;
+        let (code, hooks) = tokio::try_join!(process.run_container(detach_keys, console), hooks)?;
         match (hooks, code) {
             (Err(error), Some(1..)) => {
                 self.invocation.complain(format_args!("{error:#}"), console).map(|()| code)

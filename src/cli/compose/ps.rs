@@ -65,7 +65,7 @@ impl Ps {
         let format = match self.format.take() {
             Some(format) => format,
             None if self.quiet || self.only_services => Format::Table,
-            None => Format::configured("psFormat", parse_format).await?,
+            None => Format::configured("psFormat", parse_format, invocation, console).await?,
         };
 
         let view = view_or_empty(invocation, &self.services).await?;

@@ -75,7 +75,7 @@ impl Stats {
     ) -> Result<u8> {
         let format = match self.format.clone() {
             Some(format) => format,
-            None => Format::configured("statsFormat", parse_format).await?,
+            None => Format::configured("statsFormat", parse_format, invocation, console).await?,
         };
 
         let (name, fleet) = (invocation.project_name()?, invocation.fleet()?);

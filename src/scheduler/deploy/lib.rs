@@ -52,7 +52,7 @@ mod up;
 mod waiter;
 
 pub use author::commit;
-pub use client_config::client_setting;
+pub use client_config::{ClientSetting, client_setting};
 pub use error::DeployError;
 pub use fleet::Fleet;
 pub use logs::FailureLogs;

@@ -175,7 +175,7 @@ impl FleetSnapshot {
         context.is_traffic_encrypted = self.hosts.is_traffic_encrypted;
         context.is_folder_on_home =
             !self.fleet.is_remote() && !self.hosts.is_confined && context.home == self.hosts.server;
-        context.proxies = proxy_variables(&Keychain::new(all_variables().collect())).await;
+        context.proxies = proxy_variables(&Keychain::new(all_variables().collect()), notify).await;
         let (home, is_on_home) = (self.home(), context.is_folder_on_home);
         let is_dry_run = options.is_dry_run;
         let files = Files { snapshot: self, project, home, is_on_home, is_dry_run, notify };

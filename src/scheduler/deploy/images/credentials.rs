@@ -15,14 +15,17 @@ use fleet_types::images::{DOCKER_HUB, Reference};
 use fleet_types::template::Credentials;
 use nix::unistd::User;
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::OnceCell;
+
+use crate::client_config::{ClientConfig, ConfigError, entries, objects, text};
 
 /// The key under which `docker login` stores the credentials for Docker Hub.
 const HUB_KEY: &str = "https://index.docker.io/v1/";
 /// A helper may ask for a passphrase, or call a cloud's API.
 const HELPER_TIME_MAX: Duration = Duration::from_secs(30);
-/// The limit for `config.json` and for a helper's answer.
+/// The limit for a helper's answer.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// The protocol's answer for a registry without credentials.
 const NOT_FOUND: &str = "credentials not found in native keychain";
@@ -43,21 +46,10 @@ struct Folder {
     owner: Option<User>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Config {
-    auths: Option<BTreeMap<String, Entry>>,
-    cred_helpers: Option<BTreeMap<String, String>>,
-    creds_store: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Entry {
-    auth: String,
-    username: String,
-    password: String,
-    identitytoken: String,
+impl Folder {
+    fn file(&self) -> PathBuf {
+        self.path.join("config.json")
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -97,19 +89,14 @@ impl Keychain {
         self.folders.iter().map(|folder| folder.path.as_path())
     }
 
-    /// The bytes of each `config.json` that can be read.
-    pub(crate) async fn read_files(&self) -> Vec<Vec<u8>> {
-        let mut all = Vec::new();
-        for folder in &self.folders {
-            all.extend(read(&folder.path.join("config.json")).await.ok());
-        }
-        all
+    /// The `config.json` in each of them.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        self.folders.iter().map(Folder::file).collect()
     }
 
-    /// The bytes of the one that a Docker client in this shell reads.
-    pub(crate) async fn read_own_file(&self) -> Option<Vec<u8>> {
-        let folder = self.folders.first().filter(|folder| folder.owner.is_none())?;
-        read(&folder.path.join("config.json")).await.ok()
+    /// The one that a Docker client in this shell reads.
+    pub(crate) fn own_file(&self) -> Option<PathBuf> {
+        self.folders.first().filter(|folder| folder.owner.is_none()).map(Folder::file)
     }
 
     /// Returns the credentials for the registry of an image.
@@ -130,12 +117,13 @@ impl Keychain {
         };
         let variable = self.environment.get("DOCKER_AUTH_CONFIG").filter(|text| !text.is_empty());
         let mut found = variable.and_then(|text| {
-            let result = parse(text.as_bytes()).and_then(|config| config.stored(server));
+            let config = ClientConfig::parse(text.as_bytes()).map_err(Problem::from);
+            let result = config.and_then(|config| stored(&config, server));
             checked("DOCKER_AUTH_CONFIG".to_owned(), result)
         });
         for folder in &self.folders {
             if found.is_none() {
-                let file = folder.path.join("config.json");
+                let file = folder.file();
                 let result = self.in_file(&file, folder.owner.as_ref(), server).await;
                 found = checked(file.display().to_string(), result);
             }
@@ -149,16 +137,13 @@ impl Keychain {
         owner: Option<&User>,
         server: &str,
     ) -> Result<Option<Credentials>, Problem> {
-        let text = match read(path).await {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
-        };
-        let config = parse(&text)?;
-        let own_helper =
-            config.cred_helpers.as_ref().and_then(|helpers| entry_for(helpers, server));
-        let Some(helper) = own_helper.or(config.creds_store.as_ref()).filter(|h| !h.is_empty())
-        else {
-            return config.stored(server);
+        let config = ClientConfig::read(path).await?;
+        let helpers =
+            entries(&config.fields, "credHelpers", "an object of strings", Value::as_str)?;
+        let own_helper = entry_for(&helpers, server).copied();
+        let helper = own_helper.or(text(&config.fields, "credsStore")?);
+        let Some(helper) = helper.filter(|helper| !helper.is_empty()) else {
+            return stored(&config, server);
         };
         let program = format!("docker-credential-{helper}");
         let answer = tokio::time::timeout(HELPER_TIME_MAX, self.ask(&program, owner, server)).await;
@@ -231,40 +216,38 @@ impl From<serde_json::Error> for Problem {
     }
 }
 
-async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
-    let mut text = Vec::new();
-    tokio::fs::File::open(path).await?.take(TEXT_BYTES_MAX).read_to_end(&mut text).await?;
-    Ok(text)
-}
-
-fn parse(text: &[u8]) -> Result<Config, Problem> {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text).trim_ascii();
-    Ok(if text.is_empty() { Config::default() } else { serde_json::from_slice(text)? })
-}
-
-impl Config {
-    fn stored(&self, server: &str) -> Result<Option<Credentials>, Problem> {
-        let Some(entry) = self.auths.as_ref().and_then(|auths| entry_for(auths, server)) else {
-            return Ok(None);
-        };
-        let (mut username, mut password) = (entry.username.clone(), entry.password.clone());
-        if !entry.auth.is_empty() {
-            let bytes = base64::engine::general_purpose::STANDARD.decode(&entry.auth);
-            let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            let pair = text.as_ref().and_then(|text| text.split_once(':'));
-            let (name, secret) =
-                pair.ok_or_else(|| Problem("`auth` is not USER:PASSWORD in base64".to_owned()))?;
-            (username, password) = (name.to_owned(), secret.trim_matches('\0').to_owned());
-        }
-        let identity_token = entry.identitytoken.clone();
-        let is_empty = password.is_empty() && identity_token.is_empty();
-        let server = server.to_owned();
-        Ok((!is_empty).then_some(Credentials { server, username, password, identity_token }))
+impl From<ConfigError> for Problem {
+    fn from(error: ConfigError) -> Self {
+        Self(error.to_string())
     }
 }
 
+/// The credentials that a file has itself.
+fn stored(config: &ClientConfig, server: &str) -> Result<Option<Credentials>, Problem> {
+    let auths = objects(&config.fields, "auths")?;
+    let Some(entry) = entry_for(&auths, server) else { return Ok(None) };
+    let mut found = Credentials {
+        server: server.to_owned(),
+        username: text(entry, "username")?.unwrap_or_default().to_owned(),
+        password: text(entry, "password")?.unwrap_or_default().to_owned(),
+        identity_token: text(entry, "identitytoken")?.unwrap_or_default().to_owned(),
+    };
+
+    if let Some(auth) = text(entry, "auth")? {
+        let bytes = base64::engine::general_purpose::STANDARD.decode(auth);
+        let decoded = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let pair = decoded.as_ref().and_then(|decoded| decoded.split_once(':'));
+        let (name, secret) =
+            pair.ok_or_else(|| Problem("`auth` is not USER:PASSWORD in base64".to_owned()))?;
+        name.clone_into(&mut found.username);
+        secret.trim_matches('\0').clone_into(&mut found.password);
+    }
+    let is_empty = found.password.is_empty() && found.identity_token.is_empty();
+    Ok((!is_empty).then_some(found))
+}
+
 /// Returns the entry for a registry. Old clients wrote the keys as URLs.
-fn entry_for<'a, T>(entries: &'a BTreeMap<String, T>, server: &str) -> Option<&'a T> {
+fn entry_for<'a, T>(entries: &'a BTreeMap<&str, T>, server: &str) -> Option<&'a T> {
     fn host(key: &str) -> &str {
         let key = key.split_once("://").map_or(key, |(_, rest)| rest);
         match key.split_once('/').map_or(key, |(host, _)| host) {
@@ -314,6 +297,7 @@ mod tests {
         let store = r#"{"credsStore": "test", "credHelpers": {"own.example": ""},
             "auths": {"own.example": {"auth": "YTpi"}, "other.example": {"auth": "YTpi"}}}"#;
         let helpers = r#"{"credsStore": "absent", "credHelpers": {"token.example": "test"}}"#;
+        let typed = r#"{"Auths": {"r.example": {"Username": "u", "Password": "p", "auth": null}, "s.example": null}}"#;
         let variable = r#"{"auths": {"docker.io": {"auth": "djp3"}}}"#;
         for (config, variable, image, expected) in [
             (plain, "", "nginx", "a:b:c:"),
@@ -327,6 +311,7 @@ mod tests {
             (store, "", "own.example/a", "a:b:"),
             (store, "", "other.example/a", "none"),
             (helpers, "", "token.example/a", "::t"),
+            (typed, "", "r.example/a", "u:p:"),
             ("", "", "nginx", "none"),
         ] {
             assert_eq!(look_up(config, variable, image).await, expected, "{image} in {config}");
@@ -339,7 +324,8 @@ mod tests {
             (r#"{"credsStore": "test"}"#, "docker-credential-test: exit status: 3"),
             (r#"{"credsStore": "absent"}"#, "docker-credential-absent: No such file"),
             (r#"{"credsStore": "../x"}"#, "has no `/`"),
-            (r#"{"auths": "hunter2"}"#, "unexpected JSON in line 1"),
+            (r#"{"auths": "hunter2"}"#, "`auths` is not an object of objects"),
+            (r#"{"auths": hunter2}"#, "unexpected JSON: expected value at line 1"),
             (r#"{"auths": {"broken.example": {"auth": "hunter2"}}}"#, "base64"),
         ] {
             let answer = look_up(config, "", "broken.example/a").await;

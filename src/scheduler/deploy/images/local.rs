@@ -11,6 +11,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::credentials::Keychain;
+use crate::client_config::find_text;
 
 const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 const DEFAULT_CONTEXT: &str = "default";
@@ -31,7 +32,7 @@ pub(crate) enum LocalEngineError {
 
 /// Returns a client of this machine's Engine; `None` if the machine has none.
 pub(crate) async fn local_engine(keychain: &Keychain) -> Result<Option<Docker>, LocalEngineError> {
-    let address = address(keychain)?;
+    let address = address(keychain).await?;
     let socket = address.strip_prefix("unix://").ok_or(LocalEngineError::NoSocket)?;
     let Ok(docker) = Docker::connect_with_unix(socket, ANSWER_SECONDS_MAX, API_DEFAULT_VERSION)
     else {
@@ -48,14 +49,15 @@ pub(crate) async fn local_engine(keychain: &Keychain) -> Result<Option<Docker>, 
 }
 
 /// `DOCKER_HOST` comes first, then `DOCKER_CONTEXT`, then the context that `docker context use` has chosen.
-fn address(keychain: &Keychain) -> Result<String, LocalEngineError> {
+async fn address(keychain: &Keychain) -> Result<String, LocalEngineError> {
     let variable = |name| keychain.environment().get(name).filter(|value| !value.is_empty());
     if let Some(address) = variable("DOCKER_HOST") {
         return Ok(address.clone());
     }
 
-    let chosen = |folder: &Path| text_in(&folder.join("config.json"), "/currentContext");
-    let name = variable("DOCKER_CONTEXT").cloned().or_else(|| keychain.folders().find_map(chosen));
+    // The search for proxies and credentials warns of a file that can't be used.
+    let chosen = find_text(&keychain.files(), "currentContext").await.value;
+    let name = variable("DOCKER_CONTEXT").cloned().or(chosen);
     let Some(name) = name.filter(|name| name != DEFAULT_CONTEXT) else {
         return Ok(DEFAULT_ADDRESS.to_owned());
     };
@@ -77,8 +79,8 @@ fn text_in(file: &Path, pointer: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_engine_is_found_in_the_order_of_dockers_client() {
+    #[tokio::test]
+    async fn the_engine_is_found_in_the_order_of_dockers_client() {
         let folder = tempfile::tempdir().unwrap();
         // Docker Desktop makes this folder for its context.
         let hash = "fe9c6bd7a66301f49ca9b6a70b217107cd1284598bfc254700c989b916da791e";
@@ -96,7 +98,7 @@ mod tests {
             ("gone", &[], &Err(LocalEngineError::NoContext("gone".to_owned()))),
             ("", &[("DOCKER_CONTEXT", "gone"), ("DOCKER_HOST", "unix:///desktop.sock")], &desktop),
         ] {
-            let config = format!(r#"{{"currentContext": "{current}"}}"#);
+            let config = format!(r#"{{"CurrentContext": "{current}"}}"#);
             std::fs::write(folder.path().join("config.json"), config).unwrap();
             let all = variables
                 .iter()
@@ -104,7 +106,7 @@ mod tests {
                 .chain([("DOCKER_CONFIG", folder.path().to_str().unwrap())]);
             let keychain =
                 Keychain::new(all.map(|(name, value)| (name.into(), value.into())).collect());
-            assert_eq!(&address(&keychain), expected, "{current} {variables:?}");
+            assert_eq!(&address(&keychain).await, expected, "{current} {variables:?}");
         }
     }
 }
