@@ -133,6 +133,7 @@ impl Attached {
             Err(error) = printing => Err(error),
             code = Box::pin(foreground.run(request, &mut interruptions, &mut for_progress)) => code,
         };
+        let code = code.map(|code| session.exit_code(code));
 
         // This also releases the output that the session holds back.
         drop(session);

@@ -35,6 +35,8 @@ pub(super) fn print_every_line_and_exit(host: &Host) {
     assert_eq!(lines_of("unlogged"), "first\nlast\nexit 0");
     let restarted = "run\nexit 7 (restarting)\n".repeat(2);
     assert_eq!(lines_of("crashing"), format!("{restarted}run\nexit 7"));
+
+    project.fails("compose up unlogged >/dev/full", &["No space left on device"]);
     project.shell("compose down");
 }
 

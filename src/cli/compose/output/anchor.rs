@@ -44,9 +44,14 @@ impl Anchor {
     fn matches(&self, line: &[u8]) -> bool {
         let may_go_on = self.unfinished_bytes.is_some() || self.beginning.len() == COMPARED_BYTES;
         let mut logged = characters(line);
-        self.number > 0
+        !self.is_empty()
             && characters(&self.beginning).all(|character| logged.next() == Some(character))
             && (may_go_on || logged.next().is_none())
+    }
+
+    /// Whether the stream has printed no line.
+    pub(super) fn is_empty(&self) -> bool {
+        self.number == 0
     }
 
     pub(super) fn search(&self) -> Search<'_> {
@@ -113,16 +118,8 @@ mod tests {
         ] {
             let mut anchor = Anchor::default();
             printed.bytes().for_each(|line| anchor.advance(&[line]));
-            let mut search = anchor.search();
-            let lines = (1..).map(|second| Timestamp::constant(second, 0)).zip(log.bytes());
-            lines.clone().for_each(|(time, line)| search.compare(time, &[line]));
-
-            let rest = lines.filter(|(time, _)| Some(*time) > search.found);
-            assert_eq!(
-                rest.map(|(_, line)| char::from(line)).collect::<String>(),
-                expected,
-                "{why}"
-            );
+            let log: Vec<_> = log.split_inclusive(char::is_alphabetic).collect();
+            assert_eq!(rest(&anchor, &log).concat(), expected, "{why}");
         }
     }
 }

@@ -95,11 +95,14 @@ impl Track {
 
     /// Takes what a view says of the container; `None` if it doesn't list it.
     pub(super) fn follow(&mut self, listed: Option<(Listing, Option<Reported>)>) {
-        match listed {
-            Some(listed) => (self.listing, self.reported) = listed,
-            None if self.listing == Listing::NotYet => {}
-            None => (self.listing, self.reported) = (Listing::NoLonger, None),
+        if let Some((listing, reported)) = listed {
+            self.listing = listing;
+            self.reported = reported;
+        } else if self.listing != Listing::NotYet {
+            self.listing = Listing::NoLonger;
+            self.reported = None;
         }
+
         if self.hold.as_ref().is_some_and(|(since, _)| !self.awaits_report(*since)) {
             self.hold = None;
         }

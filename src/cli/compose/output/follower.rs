@@ -59,6 +59,8 @@ pub(super) struct Follower<'s, 'a> {
     /// The time of the last exit that was printed without its event, which may still come.
     inferred_exit: Option<Timestamp>,
     has_no_log: bool,
+    /// Whether a stream of the present run has broken, and the log has yet to make up for it.
+    is_broken: bool,
     /// Whether the last step has failed. Only the first failure in a row gets a warning.
     is_failing: bool,
 }
@@ -73,6 +75,7 @@ impl<'s, 'a> Follower<'s, 'a> {
             anchors: None,
             inferred_exit: None,
             has_no_log: false,
+            is_broken: false,
             is_failing: false,
         }
     }
@@ -135,8 +138,27 @@ impl<'s, 'a> Follower<'s, 'a> {
         if !std::mem::replace(&mut self.is_failing, true) {
             self.session.warn(format_args!("can't read the output of {name} on {host}: {error}"));
         }
+
+        self.is_broken |= self.run == Run::Unread;
         if track.borrow().listing == Listing::NoLonger {
+            if self.is_broken {
+                self.note_gap("is gone");
+            }
             self.enter(Run::Hidden);
+        }
+    }
+
+    /// Warns that the log can't supply all lines. Only a broken stream makes that a failure, because a restart by the Engine
+    /// or an older host leaves a gap for every container without a log.
+    fn note_gap(&mut self, reason: &str) {
+        let name = &self.container.name;
+        if std::mem::take(&mut self.is_broken) {
+            let text = format_args!(
+                "the output of {name} has broken off, and {name} {reason}, so lines may be missing"
+            );
+            self.session.report_loss(text);
+        } else {
+            self.session.warn(format_args!("{name} {reason}, so some of its lines may be missing"));
         }
     }
 
@@ -253,6 +275,7 @@ impl<'s, 'a> Follower<'s, 'a> {
 
     fn close_run(&mut self, time: Timestamp) {
         self.anchors = None;
+        self.is_broken = false;
         self.enter(Run::Idle);
         let track = &self.container.track;
         track.send_modify(|track| track.printed_until = track.printed_until.max(time));
@@ -268,8 +291,14 @@ impl<'s, 'a> Follower<'s, 'a> {
         });
     }
 
-    /// Prints an attached stream until it ends.
+    /// Prints an attached stream until it ends or breaks.
     async fn copy_attached(&mut self, attachment: Attachment) -> Result<()> {
+        let copied = self.copy_stream(attachment).await;
+        self.is_broken = copied.is_err();
+        copied
+    }
+
+    async fn copy_stream(&mut self, attachment: Attachment) -> Result<()> {
         let Self { session, container, .. } = *self;
         let mut stream = BufReader::with_capacity(CHUNK_BYTES, attachment.stream);
         // After a start that has failed, the stream may stay open, and the next attempt brings its own.
@@ -318,16 +347,22 @@ impl<'s, 'a> Follower<'s, 'a> {
     async fn read_rest(&mut self) -> Result<()> {
         if !self.has_no_log {
             let engine = self.session.engine(&self.container.host).await?;
-            let Err(error) = Box::pin(self.copy_log(&engine)).await else { return Ok(()) };
+            let Err(error) = Box::pin(self.copy_log(&engine)).await else {
+                self.is_broken = false;
+                return Ok(());
+            };
             match error.downcast::<bollard::errors::Error>()? {
                 DockerResponseServerError { status_code: 501, .. } => self.has_no_log = true,
                 // The Engine answers with 409 while it removes the container.
-                DockerResponseServerError { status_code: 404 | 409, .. } => return Ok(()),
+                DockerResponseServerError { status_code: 404 | 409, .. } => {
+                    self.note_gap("is gone");
+                    return Ok(());
+                }
                 other => return Err(engine_error(other)),
             }
-            let name = &self.container.name;
-            self.session
-                .warn(format_args!("{name} keeps no log, so some of its lines may be missing"));
+            self.note_gap("keeps no log");
+        } else if self.is_broken {
+            self.note_gap("keeps no log");
         }
 
         if self.container.track.borrow().next_exit().is_some() {
@@ -407,10 +442,16 @@ impl<'s, 'a> Follower<'s, 'a> {
         }
         lines.finish(comparing(&mut searches, time))?;
 
-        for (printed, search) in self.printed.iter_mut().zip(searches) {
-            *printed = search.found.unwrap_or(*printed);
+        // A log that has the last line of either stream also has all that has followed the break.
+        let found = searches.map(|search| search.found);
+        let is_rotated = found == [None, None] && !anchors.iter().all(Anchor::is_empty);
+        for (printed, found) in self.printed.iter_mut().zip(found) {
+            *printed = found.unwrap_or(*printed);
         }
         self.anchors = None;
+        if is_rotated {
+            self.note_gap("has rotated its log");
+        }
         Ok(())
     }
 }

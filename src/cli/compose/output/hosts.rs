@@ -20,6 +20,9 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
 /// How many announcements of a host are answered at the same time.
 const ATTACHING_MAX: usize = 32;
 
+/// The events of containers that the followers need.
+const EVENTS: [&str; 4] = ["start", "kill", "die", "destroy"];
+
 /// Never returns. A host that can't be reached is tried again, and the followers of its containers warn of it.
 pub(super) async fn watch_host(session: &Session<'_>, host: &str, preparing: Preparing) {
     let events = Box::pin(watch_events(session, host, preparing.clone()));
@@ -72,7 +75,7 @@ async fn watch_events(session: &Session<'_>, host: &str, preparing: Preparing) {
     let filters = [
         ("type".to_owned(), vec!["container".to_owned()]),
         ("label".to_owned(), vec![project]),
-        ("event".to_owned(), ["start", "kill", "die", "destroy"].map(str::to_owned).into()),
+        ("event".to_owned(), EVENTS.map(str::to_owned).into()),
     ];
     let mut preparing = Some(preparing);
     let mut last = None;
@@ -106,16 +109,18 @@ fn note_event(session: &Session<'_>, host: &str, event: EventMessage, time: Time
     let attributes = actor.attributes.unwrap_or_default();
     let is_shown = labels::compose_service(&attributes)
         .is_some_and(|(_, service)| session.interest.services.contains(service));
-    let (true, Some(id), Some(name)) = (is_shown, actor.id, attributes.get(labels::INSTANCE))
-    else {
+    if !is_shown {
         return;
-    };
+    }
+    let Some(id) = actor.id else { return };
+    let Some(name) = attributes.get(labels::INSTANCE) else { return };
 
     // The filter of events doesn't reach the Engine with a token for single projects.
     let action = event.action.unwrap_or_default();
-    if !matches!(action.as_str(), "start" | "kill" | "die" | "destroy") {
+    if !EVENTS.contains(&action.as_str()) {
         return;
     }
+
     let code = attributes.get("exitCode").and_then(|code| code.parse().ok()).unwrap_or_default();
     session.container(host, &id, name).track.send_modify(|track| match action.as_str() {
         "start" => {

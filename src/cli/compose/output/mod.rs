@@ -19,7 +19,8 @@
 //!
 //! - **Nothing here blocks the thread.** Hosts wait for answers, and an Engine drops the output that it can't deliver within
 //!   two seconds of an exit.
-//! - **A line is never lost silently.** If neither a stream nor the log can be read, there is a warning.
+//! - **A line is never lost silently.** If neither a stream nor the log can be read, there is a warning. If a stream has broken
+//!   or stalled, and the log doesn't make up for it, the command also fails.
 
 mod anchor;
 mod container;
@@ -27,6 +28,8 @@ mod follower;
 mod hosts;
 mod session;
 mod spool;
+#[cfg(test)]
+mod tests;
 
 pub(super) use session::Session;
 pub(super) use spool::Spool;

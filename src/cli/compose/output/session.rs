@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use base::time;
 use bollard::Docker;
+use cli_base::console::FAILED;
 use cli_base::moment;
 use deploy::{Fleet, FleetSnapshot};
 use engines::Engines as _;
@@ -65,6 +66,7 @@ pub(crate) struct Session<'a> {
     /// The latest view. It is empty while the fleet doesn't have the project.
     view: watch::Sender<ProjectView>,
     is_deploying: Cell<bool>,
+    has_lost_lines: Cell<bool>,
     /// When the command began, by its own clocks and by those of the hosts.
     began: Instant,
     began_at: Timestamp,
@@ -100,6 +102,7 @@ impl<'a> Session<'a> {
             before,
             view: watch::Sender::new(before.clone()),
             is_deploying: Cell::new(true),
+            has_lost_lines: Cell::new(false),
             began: time::now(),
             began_at: moment::now(),
             began_on_hosts: RefCell::default(),
@@ -175,7 +178,9 @@ impl<'a> Session<'a> {
             } else if moved_at.elapsed() > STALL_MAX {
                 for container in behind {
                     let Container { name, host, .. } = &*container;
-                    self.warn(format_args!("the last lines of {name} on {host} have not arrived"));
+                    self.report_loss(format_args!(
+                        "the last lines of {name} on {host} have not arrived"
+                    ));
                 }
                 return;
             }
@@ -365,5 +370,16 @@ impl<'a> Session<'a> {
 
     pub(super) fn warn(&self, text: impl Display) {
         drop(self.printer.borrow_mut().warn(text)); // the spool takes everything
+    }
+
+    /// Warns of lines that the command should have printed, and makes it fail at its end.
+    pub(super) fn report_loss(&self, text: impl Display) {
+        self.has_lost_lines.set(true);
+        self.warn(text);
+    }
+
+    /// The exit code of a command that has otherwise ended with `code`.
+    pub(crate) fn exit_code(&self, code: u8) -> u8 {
+        if self.has_lost_lines.get() { code.max(FAILED) } else { code }
     }
 }
