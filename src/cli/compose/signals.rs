@@ -4,6 +4,7 @@
 //! ended, and leaves a paused one alone, so the scheduler doesn't undo them. `status` reports both.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::Result;
 use bollard::Docker;
@@ -12,11 +13,16 @@ use cli_base::console::{Console, DONE, FAILED};
 use deploy::ChangeRequest;
 use fleet_types::api::{Change, ContainerView};
 use fleet_types::{Phase, Restart};
+use futures::StreamExt as _;
+use tokio::time::timeout;
 
 use super::containers::is_conflict;
 use super::engine_calls::Named;
 use super::invocation::Invocation;
 use super::progress::carry_out;
+
+/// The pause before a container that should have stopped is killed again.
+const KILL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends a signal to containers.
 ///
@@ -78,11 +84,12 @@ impl Kill {
             service.is_some_and(|service| service.has_pre_stop)
         });
         let singletons = services_of(&revived);
+
         // A stop would wait for their `pre_stop`, so they also get the signal.
         if !hooked.is_empty() && !invocation.dry_run {
             order_stop(&named, &hooked, invocation).await?;
         }
-        containers.extend(hooked);
+        containers.extend(&hooked);
 
         // The signal may mean "reload", after an edit of a moment ago.
         if !invocation.dry_run && self.signal.to_uppercase().trim_start_matches("SIG") == "HUP" {
@@ -112,6 +119,7 @@ impl Kill {
         }
         killed?;
         if is_fatal && !invocation.dry_run {
+            Box::pin(kill_until_stopped(&named, &hooked, &kill)).await?;
             let has_ended = |before: &ContainerView, now: &ContainerView| {
                 !now.report.phase.is_alive() || now.report.started_at > before.report.started_at
             };
@@ -125,7 +133,7 @@ fn services_of(containers: &[&ContainerView]) -> BTreeSet<String> {
     containers.iter().map(|container| container.instance.service.clone()).collect()
 }
 
-/// Returns when the hosts have the order to stop these containers, so that they don't start them again.
+/// Returns when the order to stop these containers is stored, so that their hosts don't start them again.
 async fn order_stop(
     named: &Named,
     containers: &[&ContainerView],
@@ -134,6 +142,30 @@ async fn order_stop(
     let stop = Change::Stop(services_of(containers));
     named.fleet.change(&named.view.name, &stop, invocation.manner(Some(0))).await?;
     named.wait_for_reports(containers, |_, now| !now.instance.wanted.is_active()).await
+}
+
+/// Repeats the signal until the hosts have carried out the order to stop. A host that gets the order after the first signal
+/// has started the container again by then, and would wait for its `pre_stop`.
+async fn kill_until_stopped<F: Future<Output = Result<(), bollard::errors::Error>>>(
+    named: &Named,
+    containers: &[&ContainerView],
+    kill: &impl Fn(Docker, String) -> F,
+) -> Result<()> {
+    if containers.is_empty() {
+        return Ok(());
+    }
+
+    let mut stopped = Box::pin(named.wait_for_reports(containers, |_, now| {
+        let is_stopped = now.report.order == now.instance.order && !now.report.phase.is_alive();
+        is_stopped || now.instance.wanted.is_active()
+    }));
+    loop {
+        if let Ok(result) = timeout(KILL_PAUSE, &mut stopped).await {
+            return result;
+        }
+        // The first signal has reached the Engines, so an error here is no reason to fail.
+        named.call(containers, kill).count().await;
+    }
 }
 
 impl Pause {
