@@ -28,6 +28,7 @@ pub(super) async fn services_to_stop(
         owner == Some(steps.project) && old.is_some_and(|old| may_differ(old, network))
     });
     deployment.renewed_networks = changed.map(|(name, _)| name.clone()).collect();
+
     let Some(view) = &snapshot.stored else { return Ok(BTreeSet::new()) };
     if deployment.renewed_networks.is_empty() {
         return Ok(BTreeSet::new());
@@ -144,6 +145,9 @@ async fn check_other_users(
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::api::{ContainerView, Definition};
+    use fleet_types::ingress::Route;
+    use fleet_types::{Cron, Phase, Service};
     use serde_json::{from_value, json};
 
     use super::*;
@@ -173,5 +177,64 @@ mod tests {
             Vec::from_iter(users_of(&from_value(project).unwrap(), "front")),
             ["app", "vpn"]
         );
+    }
+
+    /// The refusal to stop `web`, after `change` has altered a project that the command deploys in full.
+    fn refusal(change: fn(&mut ProjectView, &mut Deployment)) -> Option<String> {
+        let mut view = ProjectView::default();
+        let mut deployment = Deployment::default();
+        for name in ["db", "web"] {
+            let mut replica =
+                ContainerView { host: "h2".into(), is_host_up: true, ..Default::default() };
+            replica.instance.service = name.into();
+            replica.report.phase = Phase::Running;
+            view.containers.push(replica);
+            view.project.services.insert(name.into(), Service::default());
+            deployment.services.insert(name.into(), Definition::default());
+        }
+
+        change(&mut view, &mut deployment);
+        let checked = check_own_users(&view, &deployment, &["web".to_owned()].into());
+        checked.err().map(|error| error.to_string())
+    }
+
+    fn web(view: &mut ProjectView) -> &mut Service {
+        view.project.services.get_mut("web").unwrap()
+    }
+
+    #[test]
+    fn a_network_stays_while_the_ingress_or_a_host_that_is_down_uses_it() {
+        assert_eq!(refusal(|_, _| {}), None);
+        assert_eq!(refusal(|view, _| view.containers[0].is_host_up = false), None);
+
+        let away = refusal(|view, _| view.containers[1].is_host_up = false);
+        assert_eq!(away.unwrap(), "web uses it on h2, which is down");
+        let routed = refusal(|view, _| web(view).routes.push(Route::default()));
+        assert!(routed.unwrap().starts_with("the ingress uses it to reach web"));
+    }
+
+    #[test]
+    fn a_network_stays_if_the_command_would_not_start_its_services_again() {
+        let running = refusal(|_, deployment| deployment.services.clear());
+        assert!(running.unwrap().starts_with("web uses it, and is no part of this command"));
+
+        let scheduled = refusal(|view, deployment| {
+            deployment.services.clear();
+            view.containers.clear();
+            web(view).cron = Some(Cron::default());
+        });
+        assert!(scheduled.is_some());
+
+        let stopped = refusal(|view, deployment| {
+            deployment.services.clear();
+            view.containers[1].report.phase = Phase::Exited;
+        });
+        assert_eq!(stopped, None);
+
+        let removed = refusal(|_, deployment| {
+            deployment.services.clear();
+            deployment.orphans.insert("web".into());
+        });
+        assert_eq!(removed, None);
     }
 }

@@ -224,6 +224,8 @@ fn scripts_and_tools_work_as_with_docker_compose() {
 
     std::thread::scope(|scope| {
         scope.spawn(|| name_what_stays(h1));
+        scope.spawn(|| follow_client_settings_and_kill(h1));
+        scope.spawn(|| check_only_what_a_network_needs(h1));
         scope.spawn(|| foreground::print_every_line_and_exit(h1));
         scope.spawn(|| foreground::end_at_an_exit(h1));
         scope.spawn(|| tools::use_ansible(h1));
@@ -276,6 +278,74 @@ networks: {default: {labels: {size: '${SIZE:-1}'}}}";
     let project = Project::new(host, "repeated", yaml);
     project.fails("mkdir steps; compose up -d", &["/none"]);
     assert_eq!(project.shell("sleep 5; cat steps/all; compose down").stdout, "step");
+}
+
+fn follow_client_settings_and_kill(host: &Host) {
+    let yaml = format!(
+        "{COMMON}
+x-hanging: &hanging {{network_mode: none, restart: always, pre_stop: [{{command: [sh, -c, 'touch /hook; sleep 1000']}}]}}
+services:
+  plain: {{<<: [*all, *hanging]}}
+  single: {{<<: [*all, *far, *hanging], x-singleton: true}}"
+    );
+    let prelude = format!("{PRELUDE}\nexport DOCKER_CONFIG=$PWD");
+    let project = Project { prelude: &prelude, ..Project::new(host, "killed", &yaml) };
+    project.shell("compose up -d");
+
+    // The Engine's refusal of the keys shows that it has got them.
+    project.write("config.json", r#"{"statsFormat": "in {{.Service}}", "detachKeys": "saved"}"#);
+    assert_eq!(project.shell("compose stats --no-stream plain").stdout, "in plain");
+    project.fails("compose exec -T plain true", &["keys (saved)"]);
+    project.fails("compose run --rm -T plain true", &["keys (saved)"]);
+    project.fails("compose attach --no-stdin plain", &["keys (saved)"]);
+    project.fails("compose attach --no-stdin --detach-keys typed plain", &["keys (typed)"]);
+    project.write("config.json", "{,}");
+    assert!(
+        project
+            .shell("compose ps")
+            .contains("Warning: can't read psFormat from /srv/killed/config.json")
+    );
+
+    // `kill` waits for no hook, and ends one that is under way. A host would restart the singleton without an order to stop.
+    let killed = project.shell(
+        "rm config.json; compose stop plain >out 2>&1 & soon compose exec -T plain test -e /hook
+         compose kill; wait; compose ps -a --format '{{.Service}} {{.State}}'",
+    );
+    assert_eq!(killed.stdout, "plain exited\nsingle exited", "{killed:?}");
+    project.shell("compose down");
+}
+
+/// A changed subnet is refused before anything stops, and only selected services need their external networks.
+fn check_only_what_a_network_needs(host: &Host) {
+    let yaml = format!(
+        "{COMMON}
+services:
+  web: *all
+  guest: {{<<: *all, networks: [borrowed], profiles: [guest]}}
+networks:
+  default: {{ipam: {{config: [{{subnet: '10.78.${{NET:-1}}.0/24'}}]}}}}
+  borrowed: {{external: true}}"
+    );
+    let project = Project::new(host, "refused", &yaml);
+    project.fails("compose up -d guest", &["no host has the external network borrowed"]);
+    project
+        .shell("portolan network create --subnet 10.78.2.0/24 borrowed; compose up -d web guest");
+
+    let started =
+        "portolan container inspect -f '{{.State.Running}} {{.State.StartedAt}}' refused-web-1";
+    let before = project.shell(started).stdout;
+    project.fails("NET=2 compose up -d web", &["10.78.2.0/24", "borrowed"]);
+    project.shell("docker run -d --name visitor --network refused_default box:1 sleep 1000");
+    project.fails(
+        "NET=3 compose up -d web",
+        &["nothing was changed", "the container visitor on h1 uses it"],
+    );
+    assert_eq!(project.shell(started).stdout, before);
+
+    // The stored project still has the service whose network is gone.
+    project.shell("docker rm -f visitor; compose stop guest");
+    project.wait_for("portolan network rm borrowed", Duration::from_mins(1));
+    project.shell("compose up -d web; compose --profile guest down");
 }
 
 /// No line is lost or repeated. A benchmark also compares the times.
