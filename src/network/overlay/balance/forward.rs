@@ -35,9 +35,7 @@ use super::records::{
 };
 use crate::firewall::{Traffic, find_problems};
 use crate::host::Overlay;
-use crate::kernel::{
-    Entrances, Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Sharing, Transport,
-};
+use crate::kernel::{Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Sharing, Transport};
 use crate::traffic::Stage;
 
 /// How often this host looks whether another program has opened a port that it forwards.
@@ -86,7 +84,7 @@ struct Plan {
     forwards: Forwards,
     primaries: Primaries,
     /// The forwarded ports of which the own replica gets a share.
-    shared: BTreeMap<HostPort, Entrances>,
+    shared: BTreeSet<HostPort>,
     problems: PortProblems,
 }
 
@@ -152,7 +150,7 @@ impl Facts<'_> {
                 let peers = self.peers(service, port, plain);
                 let hosts = match primary {
                     None if record.is_balanced && !peers.is_empty() => {
-                        shared.insert(port, entrances(record));
+                        shared.insert(port);
                         peers
                     }
                     None => self.targets(service, port, plain),
@@ -250,8 +248,12 @@ impl Facts<'_> {
     }
 }
 
-fn entrances(record: &PortRecord) -> Entrances {
-    if record.host.is_some() { Entrances::ThisHost } else { Entrances::AllHosts }
+/// Whether this host decides where the ports of a service lead. On another host with a replica, Docker alone would answer
+/// them, which is wrong for a balanced port and for a service with roles.
+fn is_entrance(host: &str, (service, record): (&str, &PortRecord), own: &[OwnCopy]) -> bool {
+    let mut replicas = own.iter().filter(|replica| replica.service == service);
+    record.host.as_ref().is_none_or(|chosen| chosen == host)
+        || replicas.any(|replica| record.is_balanced || replica.role.is_some())
 }
 
 /// The work on the ports of this host.
@@ -361,10 +363,10 @@ impl Overlay {
 
     /// Adds the hosts from which a forwarded connection may arrive unencrypted. A new host is noticed only in the next
     /// round, which costs its connections a further hop until then.
-    fn sharing(&self, ports: BTreeMap<HostPort, Entrances>) -> Sharing {
+    fn sharing(&self, ports: BTreeSet<HostPort>) -> Sharing {
         let mut plain_hosts = BTreeSet::new();
         let state = self.inner.state.lock();
-        if state.traffic != Stage::On && ports.values().any(|at| *at == Entrances::AllHosts) {
+        if state.traffic != Stage::On && !ports.is_empty() {
             let hosts = self.inner.hosts.borrow();
             plain_hosts.extend(hosts.iter().flatten().map(|(_, host)| host.address));
             plain_hosts.extend(state.detours.values());
@@ -389,10 +391,7 @@ impl Ports {
     async fn round(&mut self, own: &[OwnCopy], detours: &Detours) -> Option<Instant> {
         let (host, balancing) = (self.overlay.host(), &self.overlay.inner.balancing);
         let mut wanted: Vec<_> = self.wanted.records().iter().collect();
-        wanted.retain(|(id, stored)| {
-            stored.value.host.as_ref().is_none_or(|chosen| chosen == host)
-                || own.iter().any(|copy| copy.service == **id && copy.role.is_some())
-        });
+        wanted.retain(|(id, stored)| is_entrance(host, (id, &stored.value), own));
         wanted.sort_by_key(|(_, stored)| stored.version());
         if wanted.is_empty() && own.is_empty() {
             self.offers = None;
@@ -584,8 +583,24 @@ mod tests {
 
             let plan = facts.plan(&mut LastFree::new(), time::now());
             let hosts = plan.forwards[&PORT].iter().map(|host| host.octets()[3].to_string());
-            let words: Vec<_> = hosts.chain(plan.shared.keys().map(|_| "shared".into())).collect();
+            let words: Vec<_> = hosts.chain(plan.shared.iter().map(|_| "shared".into())).collect();
             assert_eq!(words.join(" "), expected, "{here:?} {others:?}");
+        }
+    }
+
+    #[test]
+    fn a_balanced_port_is_balanced_on_each_host_where_it_is_open() {
+        for (host, is_balanced, replica_of, expected) in [
+            ("home", false, "blog:www", true),
+            ("other", false, "shop:web", false),
+            ("other", true, "shop:web", true),
+            ("other", true, "blog:www", false),
+        ] {
+            let record =
+                PortRecord { ports: [PORT].into(), host: Some("home".to_owned()), is_balanced };
+            let own = [copy(replica_of, Some(Ready))];
+            let found = is_entrance(host, ("shop:web", &record), &own);
+            assert_eq!(found, expected, "{host} {is_balanced} {replica_of}");
         }
     }
 

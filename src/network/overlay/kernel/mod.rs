@@ -68,7 +68,7 @@ pub(super) use encryption::Encryption;
 pub(super) use filter::{Admitted, CHECK_NUMBER, PROBE_NUMBER};
 pub use links::VXLAN_PORT;
 pub use networks::{Changes, Kernel, VXLAN_BYTES};
-pub(super) use ports::{Entrances, Forwarder, Forwards, Primaries, PrimaryAt, Sharing};
+pub(super) use ports::{Forwarder, Forwards, Primaries, PrimaryAt, Sharing};
 pub use ports::{HostPort, Transport};
 pub(super) use redirects::{Redirect, Redirects};
 pub use remove::remove_networks;

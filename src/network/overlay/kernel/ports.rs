@@ -57,17 +57,10 @@ pub(crate) type Forwards = BTreeMap<HostPort, BTreeSet<Ipv4Addr>>;
 /// The forwarded ports of which the replica on this host gets an equal share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sharing {
-    pub(crate) ports: BTreeMap<HostPort, Entrances>,
+    /// A connection that another host has forwarded to one of these stays here, or it would wander from host to host.
+    pub(crate) ports: BTreeSet<HostPort>,
     /// The other hosts that may forward connections to this one without WireGuard.
     pub(crate) plain_hosts: BTreeSet<Ipv4Addr>,
-}
-
-/// Which hosts balance a port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entrances {
-    ThisHost,
-    /// A connection that another host has forwarded stays here, or it would wander from host to host.
-    AllHosts,
 }
 
 /// Where the primary of a port's service is.
@@ -171,7 +164,7 @@ fn release_flows(
     let ports = before.keys().chain(now.keys()).filter(|port| port.0 == Transport::Udp);
     let changed = ports.filter(|port| {
         before.get(port) != now.get(port)
-            || shared_before.ports.get(port) != shared_now.ports.get(port)
+            || shared_before.ports.contains(port) != shared_now.ports.contains(port)
     });
     let changed: BTreeSet<_> = changed.collect();
     if changed.is_empty() {
@@ -183,7 +176,7 @@ fn release_flows(
         let port = HostPort(Transport::Udp, flow.port);
         let is_local = flow.mark & FORWARDED == 0;
         let is_right = match now.get(&port).filter(|hosts| !hosts.is_empty()) {
-            Some(_) if is_local && shared_now.ports.contains_key(&port) => true,
+            Some(_) if is_local && shared_now.ports.contains(&port) => true,
             Some(hosts) => hosts.iter().any(|host| flow.receiver == *host),
             None => is_local,
         };
@@ -308,20 +301,20 @@ fn table(forwards: &Forwards, sharing: &Sharing, first: Vec<Vec<Step<'static>>>)
     let all: Vec<_> = forwards.iter().collect();
     let ranges = all.chunk_by(|(one, its), (next, hosts)| {
         (one.0, one.1.checked_add(1), its) == (next.0, Some(next.1), hosts)
-            && sharing.ports.get(one) == sharing.ports.get(next)
+            && sharing.ports.contains(one) == sharing.ports.contains(next)
     });
     let mut rules = Vec::<Vec<Step<'static>>>::new();
     for range in ranges {
         let ((HostPort(transport, first), hosts), last) = (range[0], range[range.len() - 1].0.1);
         let is_to_port = is_to_ports(*transport, *first, last);
-        let entrances = sharing.ports.get(range[0].0);
-        if entrances == Some(&Entrances::AllHosts) {
+        let is_shared = sharing.ports.contains(range[0].0);
+        if is_shared {
             rules.extend(from_other_hosts(&is_to_port, sharing));
         }
 
         // Of n hosts, the first gets one in n connections, and the second one in n - 1 of the rest. If this host
         // has a share, it is the last one.
-        let last_share = if entrances.is_some() { 2 } else { 1 };
+        let last_share = if is_shared { 2 } else { 1 };
         for (share, host) in (last_share..).zip(hosts).collect::<Vec<_>>().into_iter().rev() {
             let is_chosen = [LoadPart(0, Part::Random(share)), Equals(&[0; 4])];
             let forward = [Mark(FORWARDED), Address(*host), Translate(Side::Destination, IPV4)];

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::balancer_tests::{LIMIT, PORT, assert_reset, connect};
 use super::tests::{TestHost, address, new_namespace, path, run, two_hosts};
-use super::{Entrances, Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Sharing, Transport};
+use super::{Forwarder, Forwards, HostPort, Primaries, PrimaryAt, Sharing, Transport};
 
 /// The address of the first host for the client.
 const ENTRANCE: [u8; 4] = [198, 51, 100, 1];
@@ -120,17 +120,27 @@ async fn a_port_never_leads_to_the_replica_that_has_bound_it() {
 /// Each of two replicas gets none of so many connections with a chance of 2⁻⁴⁰.
 const TRIES: u16 = 40;
 
-/// Makes the first host forward a port to the second, with a share for itself unless `entrances` is `None`.
+/// What the first host is to the port that it forwards to the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Share {
+    None,
+    /// Its own replica gets a share.
+    Equal,
+    /// The same, and the client is a host of the cluster, which may have forwarded the connection.
+    EqualBehindClient,
+}
+
 async fn share(
     host: &Namespace,
     forwarder: &Arc<Mutex<Forwarder>>,
     transport: Transport,
-    entrances: Option<Entrances>,
+    share: Share,
 ) {
     let port = HostPort(transport, PORT);
     let forwards: Forwards = [(port, [address(2)].into())].into();
-    let ports = entrances.map(|entrances| (port, entrances)).into_iter().collect();
-    let sharing = Sharing { ports, plain_hosts: [[198, 51, 100, 2].into()].into() };
+    let ports = if share == Share::None { [].into() } else { [port].into() };
+    let plain_host = if share == Share::EqualBehindClient { 2 } else { 9 };
+    let sharing = Sharing { ports, plain_hosts: [[198, 51, 100, plain_host].into()].into() };
     let forwarder = Arc::clone(forwarder);
     let keep = move || forwarder.lock().keep(&forwards, &Primaries::new(), &sharing, false);
     host.run(keep).await.unwrap();
@@ -145,13 +155,12 @@ async fn a_shared_port_leads_to_both_hosts_but_passes_no_connection_on_twice() {
     let far = other.namespace.run(listen).await.unwrap();
     let forwarder = Arc::default();
 
-    // In the second case, the client stands for a host that forwards the same port.
     let outside = IpAddr::from([198, 51, 100, 2]);
-    for (entrances, expected) in [
-        (Entrances::ThisHost, [vec![outside], vec![address(1).into()]]),
-        (Entrances::AllHosts, [vec![outside], vec![]]),
+    for (kind, expected) in [
+        (Share::Equal, [vec![outside], vec![address(1).into()]]),
+        (Share::EqualBehindClient, [vec![outside], vec![]]),
     ] {
-        share(&home.namespace, &forwarder, Transport::Tcp, Some(entrances)).await;
+        share(&home.namespace, &forwarder, Transport::Tcp, kind).await;
         let mut open = Vec::new();
         for _ in 0..TRIES {
             open.push(connect(&client, ENTRANCE.into()).await.unwrap());
@@ -164,7 +173,7 @@ async fn a_shared_port_leads_to_both_hosts_but_passes_no_connection_on_twice() {
             sources.dedup();
             sources
         });
-        assert_eq!(sources, expected, "{entrances:?}");
+        assert_eq!(sources, expected, "{kind:?}");
     }
 }
 
@@ -178,8 +187,8 @@ async fn datagrams_leave_a_replica_that_loses_its_share() {
     let sender = client.run(open).await.unwrap();
     let forwarder = Arc::default();
 
-    for (entrances, receiver) in [(Some(Entrances::AllHosts), &near), (None, &far)] {
-        share(&home.namespace, &forwarder, Transport::Udp, entrances).await;
+    for (kind, receiver) in [(Share::EqualBehindClient, &near), (Share::None, &far)] {
+        share(&home.namespace, &forwarder, Transport::Udp, kind).await;
         receiver.set_read_timeout(Some(LIMIT)).unwrap();
         sender.send_to(b"?", (IpAddr::from(ENTRANCE), PORT)).unwrap();
         receiver.recv_from(&mut [0]).unwrap();
