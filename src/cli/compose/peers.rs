@@ -36,13 +36,13 @@ pub(super) fn print_spread(
     let sets = peers::of(&view.project);
     let with_new = sets.iter().filter(|set| set.iter().any(|name| !earlier.contains_key(name)));
     for set in with_new.take(LINES_MAX) {
-        let hosts: Vec<_> = set.iter().filter_map(|name| present.get(name).copied()).collect();
-        if hosts.iter().collect::<BTreeSet<_>>().len() > 1 {
+        let hosts: BTreeSet<_> = set.iter().filter_map(|name| present.get(name).copied()).collect();
+        if hosts.len() > 1 {
             console.print_error(shown(&format!(
                 "{} have the same image and separate data, so they are spread as members of one cluster: they run on \
                  {}. \"x-peers: false\" turns that off for new services",
                 peers::listed(set),
-                peers::listed(&hosts)
+                peers::listed(&Vec::from_iter(hosts))
             )))?;
         }
     }

@@ -121,7 +121,7 @@ impl<'s, 'a> Crowd<'s, 'a> {
     ) -> Result<PeerMove<'a>, Separation<'a>> {
         let targets = self.emptier(from);
         if targets.is_empty() {
-            return Err(Separation::TooFewHosts);
+            return Err(self.why_no_host(from));
         }
 
         let mut obstacle = None;
@@ -134,6 +134,17 @@ impl<'s, 'a> Crowd<'s, 'a> {
             }
         }
         Err(obstacle.unwrap_or(Separation::TooFewHosts))
+    }
+
+    /// A new host is only advised if the fleet has none that could take a member later.
+    fn why_no_host(&self, from: &str) -> Separation<'a> {
+        let state = self.view.state;
+        let emptier = state.hosts.keys().filter(|host| self.count(host) + 1 < self.count(from));
+        match emptier.min_by_key(|host| state.standing(host) != Standing::Up) {
+            Some(host) if state.standing(host) == Standing::Up => Separation::Drained(host),
+            Some(host) => Separation::Down(host),
+            None => Separation::TooFewHosts,
+        }
     }
 
     /// What `volume move` needs for a group: its named volumes, or else a container with anonymous ones.

@@ -24,6 +24,10 @@ pub(crate) enum Separation<'a> {
     Moves(Vec<PeerMove<'a>>),
     #[error("To separate them, add a host")]
     TooFewHosts,
+    #[error("To separate them, first run \"portolan node activate {0}\"")]
+    Drained(&'a str),
+    #[error("They can be separated when {0} is up")]
+    Down(&'a str),
     #[error(
         "{service} {why}, which keeps it on the home host. To separate them, copy their data into named volumes, \
          and add :ro to the project's paths that they only read"

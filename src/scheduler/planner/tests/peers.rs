@@ -158,6 +158,18 @@ fn more_members_than_hosts_are_spread_evenly_and_a_majority_at_risk_is_a_warning
 }
 
 #[test]
+fn a_host_that_is_drained_or_down_is_named_in_place_of_a_new_one() {
+    let mut fleet = Fleet::new(3);
+    fleet.cut(&["h2"], 60);
+    fleet.drain("h3");
+    fleet.up(&named(3, &json!({})));
+    assert!(warning(&fleet).contains("\"portolan node activate h3\""), "{}", warning(&fleet));
+
+    fleet.cut(&["h3"], 60);
+    assert!(warning(&fleet).contains("when h2 is up"), "{}", warning(&fleet));
+}
+
+#[test]
 fn deployed_members_stay_and_the_advised_moves_separate_them() {
     let mut services = named(3, &json!({}));
     services["exporter"] = json!({"placement": {"volumes": ["db3", "metrics"]}});
