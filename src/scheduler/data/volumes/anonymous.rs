@@ -16,6 +16,7 @@ use engines::volumes::Result;
 use fleet_types::labels;
 use fleet_types::volumes::left_behind_name;
 
+use super::parking::Parking;
 use super::shelf::{Shelf, Volume};
 
 /// Maximum number of folders and mount points in an empty volume. It bounds the cost of one look.
@@ -90,7 +91,7 @@ impl Volume {
         self.path.with_file_name(NOTE)
     }
 
-    /// The labels of its copy on another host. That may wait long for a container, so a nightly prune must not find it.
+    /// The labels of its copy on another host, or in [`Parking`]. A prune must not find that before its container does.
     pub(super) fn labels_for_copy(&self) -> BTreeMap<String, String> {
         let mut labels = self.labels.clone();
         labels.remove(PRUNABLE);
@@ -122,6 +123,8 @@ pub async fn keep_left_behind(
     name: &str,
 ) -> Result<Option<String>> {
     let shelf = Shelf::connect()?;
+    let parking = Parking::enter().await?;
+    parking.bring_back(name).await?;
     let Some(volume) = shelf.find(name).await? else { return Ok(None) };
     if !volume.has_data()? {
         return Ok(None);
@@ -130,7 +133,8 @@ pub async fn keep_left_behind(
     shelf.check_unused(name, |_| true).await?;
 
     let kept = left_behind_name(container, target, time::wall_seconds());
-    shelf.create(&kept, [(labels::COMPOSE_PROJECT.to_owned(), project.to_owned())].into()).await?;
+    let labels = [(labels::COMPOSE_PROJECT.to_owned(), project.to_owned())].into();
+    shelf.create_unprunable(&kept, labels, &volume).await?;
     shelf.set_aside_as(name, &kept).await?;
     Ok(Some(kept))
 }

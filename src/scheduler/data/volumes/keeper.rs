@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::lifecycle::Tasks;
+use engines::files::is_hash;
 use engines::starts::StartGate;
 use engines::volumes::{
     BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result, Upload,
@@ -24,8 +25,9 @@ use tokio::time::sleep;
 
 use super::archive::{ArchiveError, Owners, Reading, measure, pack_for, unpack, unpack_upload};
 use super::backups::Backups;
+use super::parking::Parking;
 use super::paths;
-use super::shelf::{INCOMING, Shelf};
+use super::shelf::{INCOMING, Shelf, Volume};
 use super::verify::verify;
 use crate::files::FileKeeper;
 use crate::saved_logs::LogKeeper;
@@ -110,11 +112,7 @@ impl Keeper {
             Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
-                    let found = shelf.get(&volume).await?;
-                    if is_move {
-                        found.check_movable(&volume)?;
-                    }
-                    let root = found.open()?;
+                    let root = open_source(&shelf, &volume, is_move).await?;
                     shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
                     let from = shelf.user_range().await?;
                     // Without remapping, only the caller knows whether the users have `userns_mode: host`.
@@ -199,11 +197,19 @@ impl Keeper {
             }
             Request::SetAside(name) => {
                 let _lock = self.0.renaming.lock().await;
-                shelf.set_aside(&name).await
+                if is_hash(&name) {
+                    Box::pin(Parking::enter().await?.set_aside(&name)).await
+                } else {
+                    shelf.set_aside(&name).await
+                }
             }
             Request::Install(installation) => {
                 let _lock = self.0.renaming.lock().await;
-                shelf.install(&self.0.pool, installation).await
+                if is_hash(&installation.volume) {
+                    Box::pin(Parking::enter().await?.install(&self.0.pool, installation)).await
+                } else {
+                    shelf.install(&self.0.pool, installation).await
+                }
             }
             Request::Path { path, request } => {
                 let _permit = self.permit()?;
@@ -284,11 +290,38 @@ async fn answer_for_path(
     .await
 }
 
+/// The volume with the data of `name`. An anonymous one may be parked, and stays as it is while the caller has the guard.
+async fn locate(shelf: &Shelf, name: &str) -> Result<Option<(Volume, Option<Parking>)>> {
+    if !is_hash(name) {
+        return Ok(shelf.find(name).await?.map(|volume| (volume, None)));
+    }
+    let parking = Parking::enter().await?;
+    Ok(parking.find(name).await?.map(|volume| (volume, Some(parking))))
+}
+
+/// Opens the folder of a volume that is to be packed. The file follows the folder if that is parked later.
+async fn open_source(shelf: &Shelf, name: &str, is_move: bool) -> Result<File> {
+    let Some((volume, _parking)) = locate(shelf, name).await? else {
+        return Err(VolumeError(format!("there is no volume {name}")));
+    };
+    if is_move {
+        volume.check_movable(name)?;
+    }
+    volume.open()
+}
+
 async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection> {
     let (free, user_range) = (shelf.free().await?, Some(shelf.user_range().await?));
     let mut inspection =
         Inspection { free, user_range, takes_uploads: true, ..Inspection::default() };
-    let Some(volume) = shelf.find(name).await? else { return Ok(inspection) };
+    let Some((volume, parking)) = locate(shelf, name).await? else { return Ok(inspection) };
+    // Measuring can take minutes, for which other moves must not wait.
+    let _parking = if measures {
+        drop(parking);
+        None
+    } else {
+        parking
+    };
     for user in shelf.users(name).await? {
         inspection.running.extend(user.runs.then(|| user.name.clone()));
         inspection.foreign.extend(user.is_foreign.then_some(user.name));

@@ -3,7 +3,7 @@
 //! An Engine can't rename a volume. So two volumes exchange their folders, which the kernel does at once. A volume
 //! that is bound into the pool gets copies instead; see `refill`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -89,12 +89,32 @@ impl Volume {
                 }
                 exchanged => exchanged.map_err(io::Error::from)?,
             }
-            let above =
-                [&own, &other].into_iter().flat_map(|path| path.ancestors().skip(1).take(2));
-            Ok(above.into_iter().try_for_each(|folder| File::open(folder)?.sync_all())?)
+            Ok(sync_names([&own, &other])?)
         })
         .await
     }
+
+    /// Gives `other` this folder, and keeps none. Fails if that has data. Returns when this is on the disk.
+    pub(super) async fn give_folder(&self, other: &Self) -> Result {
+        let (own, other) = (self.path.clone(), other.path.clone());
+        on_thread(move || {
+            std::fs::rename(&own, &other).map_err(|error| {
+                VolumeError(format!(
+                    "can't rename {} to {}: {error}",
+                    own.display(),
+                    other.display()
+                ))
+            })?;
+            Ok(sync_names([&own, &other])?)
+        })
+        .await
+    }
+}
+
+/// Returns when the names of these folders, and those of their volumes, are on the disk.
+fn sync_names(folders: [&Path; 2]) -> io::Result<()> {
+    let mut above = folders.into_iter().flat_map(|path| path.ancestors().skip(1).take(2));
+    above.try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
 /// A container that has a volume.
@@ -129,7 +149,8 @@ impl Shelf {
         if pooled.as_ref().is_some_and(Pooled::is_closed) {
             return Err(closed(name));
         }
-        if let (None, Some(option)) = (&pooled, volume.options.keys().min()) {
+        let is_plain = volume.options == bound_to_itself(&volume.mountpoint);
+        if let (None, false, Some(option)) = (&pooled, is_plain, volume.options.keys().min()) {
             return Err(VolumeError(format!(
                 "{name} has the option \"{option}\", as for NFS or a bound folder; only a volume without options works"
             )));
@@ -151,14 +172,38 @@ impl Shelf {
         name: &str,
         labels: BTreeMap<String, String>,
     ) -> Result<Volume> {
+        self.create_with(name, labels, None).await
+    }
+
+    /// Creates a volume that works like any other, but that no prune deletes. `neighbor` shows where its folder will be.
+    pub(super) async fn create_unprunable(
+        &self,
+        name: &str,
+        labels: BTreeMap<String, String>,
+        neighbor: &Volume,
+    ) -> Result<Volume> {
+        let all = neighbor.path.ancestors().nth(2).unwrap_or(&neighbor.path);
+        let folder = all.join(name).join("_data");
+        self.create_with(name, labels, Some(bound_to_itself(&folder.to_string_lossy()))).await
+    }
+
+    async fn create_with(
+        &self,
+        name: &str,
+        labels: BTreeMap<String, String>,
+        driver_opts: Option<HashMap<String, String>>,
+    ) -> Result<Volume> {
         if let Some(volume) = self.find(name).await? {
             return Ok(volume);
         }
-        let (name, labels) = (name.to_owned(), Some(labels.into_iter().collect()));
-        let request =
-            VolumeCreateRequest { name: Some(name.clone()), labels, ..Default::default() };
+        let request = VolumeCreateRequest {
+            name: Some(name.to_owned()),
+            labels: Some(labels.into_iter().collect()),
+            driver_opts,
+            ..Default::default()
+        };
         self.engine.create_volume(request).await?;
-        self.get(&name).await
+        self.get(name).await
     }
 
     pub(crate) async fn remove(&self, name: &str) -> Result {
@@ -352,6 +397,12 @@ impl Shelf {
         let exchanging = refill.clone();
         on_thread(move || Ok(exchanging.exchange()?)).await
     }
+}
+
+/// Options that change nothing for the volume with this folder. A prune skips all volumes that have any, even with `--all`.
+fn bound_to_itself(folder: &str) -> HashMap<String, String> {
+    let options = [("type", "none"), ("o", "bind"), ("device", folder)];
+    options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
 /// Whether the Engine runs with `userns-remap`.

@@ -11,16 +11,14 @@ use std::time::Duration;
 
 use base::time;
 use bollard::models::ContainerInspectResponse;
-use engines::found;
 use fleet_types::volumes::AnonymousVolume;
 use host_data::volumes::{Content, look_into};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::engine::{Engine, Result, ask};
+use super::engine::Engine;
 use super::observe::{Observed, anonymous_volumes};
 use super::runtime::Docker;
-use crate::runtime::RuntimeError;
 
 /// The pause between two rounds of looks, for each [`VOLUMES_A_PAUSE`] volumes or part of that.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -190,18 +188,6 @@ fn own_volumes(
         volumes.insert(target.clone(), mounted.remove(target)?);
     }
     Some(volumes)
-}
-
-/// Fails if the host lacks a volume that a move has brought or left here. The Engine would create an empty one.
-pub(super) async fn check_luggage(engine: &Engine, volumes: &BTreeMap<String, String>) -> Result {
-    for (target, name) in volumes {
-        if ask(async { found(engine.client.inspect_volume(name).await) }).await?.is_none() {
-            return Err(RuntimeError::Failed(format!(
-                "its anonymous volume at {target} is gone; after \"portolan compose down SERVICE\", it starts with an empty one"
-            )));
-        }
-    }
-    Ok(())
 }
 
 impl Docker {

@@ -15,8 +15,8 @@ use host_data::pool;
 use host_data::volumes::{Gate, Pooled, Seeds};
 use tokio::time::sleep;
 
-use super::anonymous::check_luggage;
 use super::engine::{Engine, Result, ask, failure, is_conflict};
+use super::luggage::{bring_back, with_luggage};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
@@ -49,7 +49,6 @@ impl Docker {
         let mut inherited = replica_seeds.read().map_err(failed)?;
         inherited.append(&mut seeds.read().map_err(failed)?);
         luggage.retain(|target, _| !inherited.contains_key(target));
-        check_luggage(&*self.engine().await?, &luggage).await?;
         inherited.append(&mut luggage);
         let id = self.create_with(creation, data, inherited).await?;
         replica_seeds.remove().and(seeds.remove()).map(|()| id).map_err(failed)
@@ -71,6 +70,7 @@ impl Docker {
             name = format!("{id:.12}_{instance}");
             let predecessor = self.inspect_own(&engine, id).await?;
             if let Some(predecessor) = &predecessor {
+                bring_back(&engine, predecessor).await?;
                 let notes = Observed::new(predecessor, 0).notes;
                 (findings.inherited, written) = (notes.unmounted, notes.writable);
                 findings.inherited.extend(anonymous_volumes(predecessor));
@@ -119,17 +119,28 @@ impl Docker {
         Box::pin(self.add_log_id(project, &mut body)).await;
         Box::pin(self.rotate_logs(&engine, &mut body)).await;
         self.deliver(&folders, project, template, (&findings.sources, false)).await?;
-        let options = CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
-        let gate = Gate::of(self.options.files.root());
-        let id = match Box::pin(gate.create_container(&engine.client, options, body)).await {
-            Ok(created) => created.id,
-            Err(error) => self.recover(&engine, creation, &name, error).await?,
-        };
+        let create = Box::pin(self.send_creation(&engine, creation, &name, body));
+        let id = Box::pin(with_luggage(&engine, creation, &findings.inherited, create)).await?;
         self.touch(Some(&id));
         if let Some(created) = engine.inspect(&id).await? {
             join_networks(&engine, &created, template).await?;
         }
         Ok(id)
+    }
+
+    async fn send_creation(
+        &self,
+        engine: &Engine,
+        creation: Creation<'_>,
+        name: &str,
+        body: ContainerCreateBody,
+    ) -> Result<String> {
+        let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
+        let gate = Gate::of(self.options.files.root());
+        match Box::pin(gate.create_container(&engine.client, options, body)).await {
+            Ok(created) => Ok(created.id),
+            Err(error) => self.recover(engine, creation, name, error).await,
+        }
     }
 
     async fn create_volumes(

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::engine::Result;
+use super::luggage::park;
 use super::runtime::Docker;
 use crate::runtime::{Runtime as _, RuntimeError};
 
@@ -73,10 +74,15 @@ impl Docker {
 
         let _turn = self.leaving_behind.lock().await;
         let folder = self.left_behind_folder();
+        let names: Vec<_> = notes.keys().cloned().collect();
         on_thread(move || Ok(write(&folder, &notes)?)).await.map_err(|error| {
             RuntimeError::Failed(format!("can't note its anonymous volumes: {error}"))
         })?;
 
+        // A prune may come between the removal and the new name. A volume that can't be parked must not keep the container.
+        for name in &names {
+            drop(park(vec![name]).await);
+        }
         let removed = self.remove(id, false).await;
         // The next attempt logs a problem that lasts.
         drop(Box::pin(self.follow_notes()).await);

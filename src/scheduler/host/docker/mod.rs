@@ -28,6 +28,7 @@ mod inventory;
 mod leave;
 mod left_behind;
 mod logs;
+mod luggage;
 mod measure;
 mod observe;
 mod pre_start;

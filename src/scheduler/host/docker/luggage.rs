@@ -1,0 +1,79 @@
+//! Takes care of the anonymous volumes of a replica while a move leaves it without a container. [`Parking`] explains how.
+
+use std::collections::BTreeMap;
+
+use bollard::models::ContainerInspectResponse;
+use engines::found;
+use engines::volumes::VolumeError;
+use fleet_types::volumes::parked_name;
+use host_data::volumes::Parking;
+
+use super::engine::{Engine, Result, ask};
+use super::observe::anonymous_volumes;
+use crate::runtime::{Creation, RuntimeError};
+
+/// The names of volumes by their paths in a container.
+type Volumes = BTreeMap<String, String>;
+
+fn failed(VolumeError(why): VolumeError) -> RuntimeError {
+    RuntimeError::Failed(format!("can't keep its anonymous volumes for the move: {why}"))
+}
+
+/// Parks the volumes with these names.
+pub(super) async fn park(names: Vec<&String>) -> Result {
+    let parking = Parking::enter().await.map_err(failed)?;
+    for name in names {
+        Box::pin(parking.park(name)).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Runs `create` when the luggage among the `inherited` volumes of the new container is back. Fails if the host lacks one of
+/// them, because the Engine would create an empty one.
+pub(super) async fn with_luggage(
+    engine: &Engine,
+    creation: Creation<'_>,
+    inherited: &Volumes,
+    create: impl Future<Output = Result<String>>,
+) -> Result<String> {
+    let mut luggage = creation.luggage.map(|kept| kept.volumes.clone()).unwrap_or_default();
+    luggage.retain(|target, name| inherited.get(target) == Some(&*name));
+    if luggage.is_empty() {
+        return create.await;
+    }
+
+    let parking = Parking::enter().await.map_err(failed)?;
+    let attempt = async {
+        for (target, name) in &luggage {
+            Box::pin(parking.bring_back(name)).await.map_err(failed)?;
+            let volume = ask(async { found(engine.client.inspect_volume(name).await) }).await?;
+            if volume.is_none() && creation.predecessor.is_none() {
+                return Err(RuntimeError::Failed(format!(
+                    "its anonymous volume at {target} is gone; after \"portolan compose down SERVICE\", it starts with an empty one"
+                )));
+            }
+        }
+        create.await
+    };
+    let created = Box::pin(attempt).await;
+
+    // A refusal may last for days. Without an answer, the container may still appear, and needs its volumes.
+    if matches!(created, Err(RuntimeError::Failed(_))) {
+        for name in luggage.values() {
+            Box::pin(parking.park_if_unused(name)).await.map_err(failed)?;
+        }
+    }
+    created
+}
+
+/// Brings back the volumes of a container that is to start after all, although its removal had begun.
+pub(super) async fn bring_back(engine: &Engine, container: &ContainerInspectResponse) -> Result {
+    let Some(root) = engine.folders.first() else { return Ok(()) };
+    for name in anonymous_volumes(container).values() {
+        if root.join("volumes").join(parked_name(name)).exists() {
+            let parking = Parking::enter().await.map_err(failed)?;
+            Box::pin(parking.bring_back(name)).await.map_err(failed)?;
+        }
+    }
+    Ok(())
+}
