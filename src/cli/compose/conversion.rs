@@ -3,6 +3,8 @@
 //! The order of the steps makes each interruption harmless. The services are removed first, so nothing can start on
 //! the former volumes. From then on, `up` accepts only the form that has the data.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, bail};
 use cli_base::console::Console;
 use cli_fleet::volume::{convert, describe_conversion};
@@ -45,6 +47,11 @@ impl Conversions {
             steps.invocation.report("Conversion:", &sentence, console)?;
         }
         Ok(Self(plans))
+    }
+
+    /// The services that the conversions remove.
+    pub(super) fn services(&self) -> BTreeSet<String> {
+        self.0.iter().flat_map(|plan| plan.services.clone()).collect()
     }
 
     /// Removes the services, and converts their volumes. `change` is the deployment that follows.

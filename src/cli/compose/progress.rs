@@ -6,7 +6,7 @@ use anyhow::Result;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE, FAILED};
 use deploy::images::Notice;
-use deploy::{Aftermath, ChangeRequest, Finished, Fleet, PendingChange, Sent};
+use deploy::{Aftermath, ChangeReport, ChangeRequest, Finished, Fleet, PendingChange, Sent};
 use fleet_types::Wanted;
 use fleet_types::api::{Action, Change, Decision, ProjectView};
 use fleet_types::outcome::{Expectation, Obstacle};
@@ -57,18 +57,11 @@ pub(super) async fn carry_out_in_style(
     // The new version works although the hook of the old one has failed, and a second `up` would do nothing.
     let needs_hooks = !matches!(request.change, Change::Up(_) | Change::Rollback(_));
     let Some((sent, report)) = request.send_with_report(fleet).await? else { return Ok(None) };
-    let is_quiet = style == ProgressStyle::Quiet;
-    let notices =
-        report.notices().filter(|notice| !is_quiet || matches!(notice, Notice::Warning(_)));
-    notices.for_each(Quiet::of(invocation, false).printer(console));
+    print_notices(&report, invocation, style, console);
 
     let pending = match sent {
-        Sent::DryRun(decisions) if style == ProgressStyle::Json => {
-            json_progress::print_plan(&decisions, console)?;
-            return Ok(Some(Ending::without_view(code_of_plan(&decisions))));
-        }
         Sent::DryRun(decisions) => {
-            return Ok(Some(Ending::without_view(print_plan(&decisions, console)?)));
+            return Ok(Some(Ending::without_view(print_plan(&decisions, style, console)?)));
         }
         Sent::Stored(pending) => pending,
     };
@@ -98,6 +91,33 @@ pub(super) async fn carry_out_in_style(
         has_failed_hook,
         view: finished.view,
     }))
+}
+
+/// Sends a dry run, and prints the plan that `complete` makes of the server's decisions. Returns the exit code.
+pub(super) async fn print_dry_run(
+    request: ChangeRequest,
+    invocation: &Invocation,
+    fleet: &Fleet,
+    complete: impl FnOnce(Vec<Decision>) -> Vec<Decision>,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    let Some((Sent::DryRun(decisions), report)) = request.send_with_report(fleet).await? else {
+        return Ok(FAILED);
+    };
+    print_notices(&report, invocation, invocation.progress(), console);
+    print_plan(&complete(decisions), invocation.progress(), console)
+}
+
+fn print_notices(
+    report: &ChangeReport,
+    invocation: &Invocation,
+    style: ProgressStyle,
+    console: &mut Console<'_>,
+) {
+    let is_quiet = style == ProgressStyle::Quiet;
+    let notices =
+        report.notices().filter(|notice| !is_quiet || matches!(notice, Notice::Warning(_)));
+    notices.for_each(Quiet::of(invocation, false).printer(console));
 }
 
 async fn follow(
@@ -179,7 +199,14 @@ pub(super) const GOES_ON: &str = "\nThe deployment goes on without this command.
     shows it, and \"portolan compose down\" removes the whole project.";
 
 /// Prints the decisions of a dry run. The exit code says whether all containers have a place.
-pub(super) fn print_plan(decisions: &[Decision], console: &mut Console<'_>) -> Result<u8> {
+fn print_plan(
+    decisions: &[Decision],
+    style: ProgressStyle,
+    console: &mut Console<'_>,
+) -> Result<u8> {
+    if style == ProgressStyle::Json {
+        return json_progress::print_plan(decisions, console).map(|()| code_of_plan(decisions));
+    }
     if decisions.is_empty() {
         return console.print("Nothing would change.").map(|()| DONE);
     }

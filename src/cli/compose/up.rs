@@ -6,6 +6,7 @@ use cli_base::console::{Console, DONE, FAILED};
 use compose::Project;
 use deploy::{ChangeRequest, Fleet, FleetSnapshot, UpOptions};
 use fleet_types::api::ProjectView;
+use fleet_types::outcome::Expectation;
 
 use super::conversion::Conversions;
 use super::deployment::{confirm_take_over, parse_count, parse_timeout, wait_seconds};
@@ -15,7 +16,7 @@ use super::images::ImageFlags;
 use super::invocation::{Invocation, ProgressStyle};
 use super::linked_folder::load_for_deployment;
 use super::peers;
-use super::progress::{Ending, carry_out_in_style};
+use super::progress::{Ending, carry_out_in_style, print_dry_run};
 use super::removal::Steps;
 use super::renewal::Renewal;
 use super::subnets;
@@ -179,12 +180,26 @@ impl Up {
         } else {
             Conversions::default()
         };
-        let renewal = Renewal { steps, snapshot: &snapshot, anonymous, is_agreed: self.yes };
-        Box::pin(renewal.run(&mut request.change, console)).await?;
+        let converted = conversions.services();
+        let renewal =
+            Renewal { steps, snapshot: &snapshot, anonymous, is_agreed: self.yes, converted };
+        let preview = Box::pin(renewal.run(&mut request.change, console)).await?;
         Box::pin(conversions.run(&renewal.steps, &request.change, console)).await?;
+        if invocation.dry_run {
+            let printed = print_dry_run(
+                request,
+                invocation,
+                &fleet,
+                |planned| preview.merge(planned),
+                console,
+            );
+            return Box::pin(printed).await;
+        }
 
+        // The renewal may have added services that it has stopped.
+        request.expectation = Expectation::of(&request.change);
         let launch = Launch { invocation, fleet: &fleet, project, snapshot: &snapshot };
-        if self.detach || self.wait || self.no_start || invocation.dry_run {
+        if self.detach || self.wait || self.no_start {
             return Ok(Box::pin(launch.run(request, invocation.progress(), console)).await?.code);
         }
         Box::pin(self.attached.run(&launch, request, &self.services, console)).await

@@ -29,6 +29,13 @@ pub(super) struct Difference {
     pub(super) consent: Consent,
 }
 
+/// A volume that differs from its definition.
+pub(super) struct Differing {
+    pub(super) difference: Difference,
+    /// The definition that matches the volume as it is.
+    pub(super) present: NamedVolume,
+}
+
 /// What lets `up` delete a volume that differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Consent {
@@ -55,7 +62,7 @@ pub(super) async fn differing_volumes(
     snapshot: &FleetSnapshot,
     project: &str,
     deployment: &Deployment,
-) -> BTreeMap<String, Difference> {
+) -> BTreeMap<String, Differing> {
     let fleet = &snapshot.hosts;
     let mut places = Vec::new();
     for (name, (wanted, kind)) in definitions(deployment, fleet.standbys.get(project)) {
@@ -70,14 +77,16 @@ pub(super) async fn differing_volumes(
     let calls = futures::stream::iter(places).map(|(host, name, wanted, kind)| async move {
         let engine = snapshot.fleet.connect(host).await.ok()?;
         let found = engine.inspect_volume(&name).await.ok()?;
-        Some((name, compare(&found, wanted, kind)?))
+        let difference = compare(&found, wanted, kind)?;
+        Some((name, Differing { difference, present: present_definition(&found, wanted, kind) }))
     });
     let found = Box::pin(calls.buffered(CALLS_MAX).collect::<Vec<_>>()).await;
 
     let mut differences = BTreeMap::new();
-    for (name, difference) in found.into_iter().flatten() {
-        let known: &mut Difference = differences.entry(name).or_insert(difference);
-        known.consent = known.consent.min(difference.consent);
+    for (name, differing) in found.into_iter().flatten() {
+        let consent = differing.difference.consent;
+        let known: &mut Differing = differences.entry(name).or_insert(differing);
+        known.difference.consent = known.difference.consent.min(consent);
     }
     differences
 }
@@ -140,6 +149,35 @@ fn compare(found: &Volume, wanted: &NamedVolume, kind: Kind) -> Option<Differenc
 
     let may_delete = is_own && kind == Kind::Plain;
     Some(Difference { what, consent: if may_delete { consent } else { Consent::Never } })
+}
+
+/// Returns `wanted` with the driver, the options and the user's labels that the volume has.
+fn present_definition(found: &Volume, wanted: &NamedVolume, kind: Kind) -> NamedVolume {
+    let mut present = wanted.clone();
+    present.labels.retain(|key, _| is_internal(key));
+    present.labels.extend(present_entries(&found.labels, &wanted.labels));
+    if kind == Kind::InStandby {
+        return present;
+    }
+
+    present.options = present_entries(&found.options, &wanted.options);
+    if plugin(&found.driver) != plugin(&wanted.driver) {
+        present.driver =
+            if found.driver == "local" { "" } else { plugin(&found.driver) }.to_owned();
+    }
+    present
+}
+
+/// The user's entries of `found`. Where a host has filled in placeholders, they have the value of `wanted`.
+fn present_entries(
+    found: &HashMap<String, String>,
+    wanted: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let entries = found.iter().filter(|(key, _)| !is_internal(key)).map(|(key, value)| {
+        let pattern = wanted.get(key).filter(|pattern| Placeholders::are_in(pattern));
+        (key.clone(), pattern.unwrap_or(value).clone())
+    });
+    entries.collect()
 }
 
 /// The Engine adds the tag to the name of a plugin.
@@ -206,6 +244,21 @@ mod tests {
             let (found, wanted) = volumes(marks, found, wanted);
             let consent = compare(&found, &wanted, kind).map(|difference| difference.consent);
             assert_eq!(consent, expected, "{:?} {:?} {kind:?}", found.labels, wanted.labels);
+        }
+    }
+
+    #[test]
+    fn the_present_definition_is_the_one_that_has_created_the_volume() {
+        for (former, new) in [("a=1", "a=2"), ("", "a=1"), ("a=1 b=1", "")] {
+            let (mut found, mut expected) = volumes(BY_THIS, former, former);
+            found.options = entries(former);
+            expected.options = entries(former);
+
+            let (_, mut wanted) = volumes(BY_THIS, former, new);
+            wanted.options = entries(new);
+            wanted.driver = "nas".to_owned();
+            let is_former = present_definition(&found, &wanted, Kind::Plain) == expected;
+            assert!(is_former, "{former} -> {new}");
         }
     }
 

@@ -185,9 +185,33 @@ fn commands_work_as_with_docker_compose() {
     app.shell("compose -p release start db; compose -p release exec -T db test -e /anonymous/file");
     app.shell("compose -p release down -v");
 
+    renew_volumes(h1);
     move_paths(h1, h2);
     keep_subnets(h1, h2);
     keep_images(h1, h2);
+}
+
+/// `up` removes a service to which others are attached, and only a deleted volume replaces its containers.
+fn renew_volumes(h1: &Host) {
+    let yaml = "x-all: &all {image: 'box:1', command: sleep 1000, stop_signal: KILL}
+services:
+  vpn: {<<: *all, network_mode: none, volumes: [data:/data, /own]}
+  web: {<<: *all, network_mode: 'service:vpn'}
+volumes: {data: {labels: {version: '${VERSION:-1}'}}}";
+    let app = Project::new(h1, "tied", yaml);
+    app.shell("compose up -d; compose exec -T vpn touch /data/file /own/file");
+    app.wait_for("compose volumes -q | grep -q data", seconds(30));
+
+    let before = app.shell("compose ps -q").stdout;
+    assert_eq!(app.shell("VERSION=2 compose up -d </dev/null; compose ps -q").stdout, before);
+    let plan = app.shell("VERSION=2 compose up -d -V --yes --dry-run").stdout;
+    assert!(plan.contains("tied_data") && plan.contains("discards the data"), "{plan}");
+    assert_eq!(plan.lines().count(), 4, "{plan}");
+
+    app.shell("VERSION=2 compose up -d -V --yes vpn");
+    let left = app.shell("compose exec -T web true; compose exec -T vpn find /data /own -type f");
+    assert_eq!(left.stdout, "");
+    app.shell("compose down -v");
 }
 
 /// `home` copies a folder that is empty until its service stops, and the file behind a symbolic link.

@@ -1,7 +1,6 @@
-//! What `up` removes before it deploys: containers whose anonymous volumes are renewed, and named volumes whose
-//! definitions have changed. It also stops the services in a network that is replaced.
+//! Decides what is removed, checks that nothing else is lost, and takes the steps in their order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use anyhow::{Result, bail};
@@ -11,41 +10,67 @@ use cli_base::console::{Console, DONE};
 use deploy::{ChangeRequest, FleetSnapshot};
 use engines::Engines as _;
 use fleet_types::api::{Change, Deployment, Manner, ProjectView};
+use fleet_types::template::NamedVolume;
 use fleet_types::{Instance, Report};
 
-use super::containers::engine_error;
-use super::deployment::is_yes;
-use super::network_changes::services_to_stop;
-use super::progress::carry_out;
-use super::removal::{Steps, hosts_of_volume};
-use super::volume_changes::{Consent, Difference, differing_volumes};
+use super::followers::{followers_of, start_again};
+use super::kept_volumes::spare_users;
+use super::preview::Preview;
+use crate::containers::engine_error;
+use crate::deployment::is_yes;
+use crate::network_changes::services_to_stop;
+use crate::progress::carry_out;
+use crate::removal::{Steps, hosts_of_volume};
+use crate::volume_changes::{Consent, Difference, Differing, differing_volumes};
 
 /// The flags of `up` that let it give data up.
-pub(super) struct Renewal<'a> {
-    pub(super) steps: Steps<'a>,
-    pub(super) snapshot: &'a FleetSnapshot,
+pub(crate) struct Renewal<'a> {
+    pub(crate) steps: Steps<'a>,
+    pub(crate) snapshot: &'a FleetSnapshot,
     /// With `--renew-anon-volumes`, the named services; empty for all.
-    pub(super) anonymous: Option<&'a [String]>,
+    pub(crate) anonymous: Option<&'a [String]>,
     /// Whether `--yes` is given.
-    pub(super) is_agreed: bool,
+    pub(crate) is_agreed: bool,
+    /// The services that `--convert` removes afterwards.
+    pub(crate) converted: BTreeSet<String>,
+}
+
+/// The volumes that differ from their definitions.
+#[derive(Default)]
+struct ChangedVolumes {
+    /// Those whose data the user gives up.
+    deleted: BTreeSet<String>,
+    /// The others, each with the definition that it has now.
+    kept: BTreeMap<String, NamedVolume>,
 }
 
 impl Renewal<'_> {
-    /// Removes what is in the way of a deployment. Its images are there by now.
-    pub(super) async fn run(&self, change: &mut Change, console: &mut Console<'_>) -> Result<()> {
-        let Change::Up(deployment) = change else { return Ok(()) };
+    /// Removes what is in the way of a deployment. Its images are there by now. A dry run only returns those steps.
+    pub(crate) async fn run(
+        &self,
+        change: &mut Change,
+        console: &mut Console<'_>,
+    ) -> Result<Preview> {
+        let Change::Up(deployment) = change else { return Ok(Preview::default()) };
         if self.anonymous.is_some() && deployment.take_over.is_some() {
             bail!("A take-over keeps all volumes. Run \"up --renew-anon-volumes\" after it");
         }
-        let volumes = self.volumes_to_recreate(deployment, console).await?;
+
+        let ChangedVolumes { deleted: volumes, kept } =
+            self.changed_volumes(deployment, console).await?;
         let mut services = self.renewed_services(deployment);
         for name in &volumes {
             services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
         }
         let keepers = self.keepers(deployment, &services);
+        let mut followers = BTreeMap::new();
         if let Some(view) = &self.snapshot.stored {
             check_no_own_data(view, &keepers, "nothing was removed")?;
+            let removed = &services | &self.converted;
+            followers = followers_of(view, &removed, deployment, self.snapshot.hosts.is_confined);
+            start_again(&view.project, &followers, deployment);
         }
+
         deployment.removed_first.clone_from(&services);
         let stopped = Box::pin(services_to_stop(&self.steps, self.snapshot, deployment)).await?;
         let stopped = &stopped - &services;
@@ -55,17 +80,31 @@ impl Renewal<'_> {
             );
             self.steps.invocation.warn(text, console)?;
         }
-        if !services.is_empty() || !volumes.is_empty() {
+        Box::pin(spare_users(&self.steps, self.snapshot, deployment, &kept)).await;
+
+        if self.steps.invocation.dry_run {
+            let mut preview = Preview::default();
+            if let Some(view) = &self.snapshot.stored {
+                preview.add_removed(view, deployment, &keepers);
+                preview.add_stopped(view, &followers, &stopped);
+            }
+            preview.add_volumes(&self.snapshot.hosts, self.steps.project, &volumes);
+            return Ok(preview);
+        }
+
+        if !services.is_empty() || !volumes.is_empty() || !followers.is_empty() {
             // Nothing is removed for a deployment that the server would refuse.
             let manner = Manner { is_dry_run: true, timeout: None };
             self.steps.fleet.change(self.steps.project, change, manner).await?;
         }
         Box::pin(self.take_last_look(&services, &keepers, console)).await?;
+        self.stop(followers.into_keys().collect(), "nothing was removed", console).await?;
         self.steps.remove(services, false, console).await?;
         for name in &volumes {
             self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
         }
-        self.stop(stopped, console).await
+        self.stop(stopped, "their network stays as it is", console).await?;
+        Ok(Preview::default())
     }
 
     /// The services that are removed only for a named volume. They come back without their own data, which nobody has given up.
@@ -88,7 +127,7 @@ impl Renewal<'_> {
         let has_volumes = copies.any(|copy| {
             keepers.contains(&copy.instance.service) && !copy.report.anonymous.is_empty()
         });
-        if !has_volumes || self.steps.invocation.dry_run {
+        if !has_volumes {
             return Ok(());
         }
 
@@ -98,9 +137,14 @@ impl Renewal<'_> {
     }
 
     /// Stops services that the deployment starts again. A failed `pre_stop` must not leave them down.
-    async fn stop(&self, services: BTreeSet<String>, console: &mut Console<'_>) -> Result<()> {
+    async fn stop(
+        &self,
+        services: BTreeSet<String>,
+        outcome: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
         let Steps { invocation, fleet, project, timeout } = self.steps;
-        if services.is_empty() || invocation.dry_run {
+        if services.is_empty() {
             return Ok(());
         }
 
@@ -108,9 +152,7 @@ impl Renewal<'_> {
             ChangeRequest::new(project, Change::Stop(services), invocation.manner(timeout));
         let ending = carry_out(request, invocation, fleet, console).await?;
         if ending.is_some_and(|ending| ending.code != DONE && !ending.has_failed_hook) {
-            bail!(
-                "The services have not stopped, so their network stays as it is. Another \"up\" continues"
-            );
+            bail!("The services have not stopped, so {outcome}. Another \"up\" continues");
         }
         Ok(())
     }
@@ -127,24 +169,25 @@ impl Renewal<'_> {
         view.project.services.keys().filter(|name| is_renewed(*name)).cloned().collect()
     }
 
-    /// The volumes that differ from their definitions, and whose data the user gives up.
-    async fn volumes_to_recreate(
+    /// Asks about each volume that differs from its definition, or warns of it.
+    async fn changed_volumes(
         &self,
         deployment: &Deployment,
         console: &mut Console<'_>,
-    ) -> Result<BTreeSet<String>> {
+    ) -> Result<ChangedVolumes> {
         let Steps { invocation, project, .. } = self.steps;
         let asks = !self.is_agreed && !invocation.dry_run && std::io::stdin().is_terminal();
         let differences = Box::pin(differing_volumes(self.snapshot, project, deployment)).await;
 
-        let mut agreed = BTreeSet::new();
-        for (name, Difference { what, consent }) in differences {
+        let mut changed = ChangedVolumes::default();
+        for (name, Differing { difference, present }) in differences {
+            let Difference { what, consent } = difference;
             let fact = format!("the volume {name} exists with {what} than the files give it");
             let can_recreate = deployment.take_over.is_none() && consent != Consent::Never;
             let obeys_flag = can_recreate && consent == Consent::Flag;
             let question = format!("Warning: {fact}. Create it anew? Its data will be lost.");
             if self.is_agreed && obeys_flag || can_recreate && asks && is_yes(&question, console)? {
-                agreed.insert(name);
+                changed.deleted.insert(name);
                 continue;
             }
 
@@ -158,8 +201,9 @@ impl Renewal<'_> {
                 )
             };
             invocation.warn(format_args!("{fact}, and stays as it is. {cure}"), console)?;
+            changed.kept.insert(name, present);
         }
-        Ok(agreed)
+        Ok(changed)
     }
 
     /// The services that have to go with a volume. Fails if the volume would stay in use, or if the deployment
