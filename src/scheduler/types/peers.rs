@@ -5,12 +5,16 @@
 //!
 //! | their data | they also have |
 //! |---|---|
-//! | separate volumes or folders | the same path in the container, or names that differ only in digits |
-//! | those, and one that they share | such names, or the same path and the same command |
-//! | only anonymous volumes | such names, or the same command |
+//! | separate volumes or folders | the same path in the container, or similar names |
+//! | those, and one that they share | similar names, or the same path and the same command |
+//! | only anonymous volumes | similar names, or the same command |
 //!
 //! The last two rows ask for more, because an application and its worker often look like that. Files and read-only mounts
 //! are no data, so a shared configuration or key file changes nothing.
+//!
+//! Names are similar if they differ only in digits, in single letters, or in a role such as `primary`. With such names, the tags
+//! and the registries of the images may differ, as while the members are upgraded one by one. Different builds need a role in both
+//! names and the same path, because `service-a` and `service-b` are usually two applications.
 //!
 //! A wrong guess is cheap, because it only chooses the host of a new service and causes a warning. `x-peers: false` ends both.
 
@@ -18,10 +22,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::images::Reference;
 use crate::records::{Project, Service};
 
 /// Maximum number of names in a sentence.
 const LISTED_MAX: usize = 9;
+/// The words by which guides tell the members of a cluster apart.
+const ROLES: [&str; 9] = [
+    "master",
+    "slave",
+    "primary",
+    "secondary",
+    "replica",
+    "standby",
+    "leader",
+    "follower",
+    "arbiter",
+];
 
 /// What the file says of a service with data, as far as that tells its peers.
 ///
@@ -40,24 +57,38 @@ pub struct Traits {
 }
 
 /// What identifies the image of a service.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Origin<'a> {
-    Name(&'a str),
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    /// The name, in any of its spellings.
+    Image(Reference),
     Build(u16),
+    /// The last part of the name, without a tag.
+    Program(String),
+    AnyBuild,
 }
 
-/// What makes two services with the same image peers, if both have it.
+/// What makes two services with the same [`Origin`] peers, if both have it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness<'a> {
     Name(String),
     Path(&'a str),
     PathAndCommand(&'a str, u16),
-    AnonymousName(String),
+    NameAndPath(String, &'a str),
     AnonymousCommand(u16),
 }
 
-/// How many services of each image write to each volume or folder.
-type Writers<'a> = BTreeMap<(Origin<'a>, &'a str), usize>;
+/// A service that may have peers.
+struct Candidate<'a> {
+    name: &'a str,
+    service: &'a Service,
+    /// What it has in common with services of the same image.
+    exact: Vec<Origin>,
+    /// What it has in common with services whose images are only related.
+    related: Option<Origin>,
+}
+
+/// How many services of each origin write to each volume or folder.
+type Writers<'a> = BTreeMap<(&'a Origin, &'a str), usize>;
 
 /// The sets of peers. Each has at least two services, sorted by name, and no service is in two.
 ///
@@ -66,13 +97,14 @@ type Writers<'a> = BTreeMap<(Origin<'a>, &'a str), usize>;
 pub fn of(project: &Project) -> Vec<Vec<&str>> {
     let jobs = project.jobs();
     let services = project.services.iter().map(|(name, service)| (name.as_str(), service));
+    let services = services.filter(|(name, service)| may_be_peer(service) && !jobs.contains(name));
     let candidates: Vec<_> =
-        services.filter(|(name, service)| may_be_peer(service) && !jobs.contains(name)).collect();
+        services.map(|(name, service)| Candidate::new(name, service)).collect();
 
     let mut writers = Writers::new();
-    for (_, service) in &candidates {
-        for origin in origins(service) {
-            for source in sources(service) {
+    for candidate in &candidates {
+        for origin in candidate.exact.iter().chain(&candidate.related) {
+            for source in sources(candidate.service) {
                 *writers.entry((origin, source)).or_default() += 1;
             }
         }
@@ -81,19 +113,17 @@ pub fn of(project: &Project) -> Vec<Vec<&str>> {
     // Each candidate points to an earlier one of its set, and the first one to itself.
     let mut links: Vec<_> = (0..candidates.len()).collect();
     let mut first_with = BTreeMap::new();
-    for (at, &(name, service)) in candidates.iter().enumerate() {
-        for likeness in likenesses(name, service, &writers) {
-            for origin in origins(service) {
-                let other = *first_with.entry((origin, likeness.clone())).or_insert(at);
-                let firsts = [first_of_set(&links, at), first_of_set(&links, other)];
-                links[firsts[0].max(firsts[1])] = firsts[0].min(firsts[1]);
-            }
+    for (at, candidate) in candidates.iter().enumerate() {
+        for mark in candidate.marks(&writers) {
+            let other = *first_with.entry(mark).or_insert(at);
+            let firsts = [first_of_set(&links, at), first_of_set(&links, other)];
+            links[firsts[0].max(firsts[1])] = firsts[0].min(firsts[1]);
         }
     }
 
     let mut sets = BTreeMap::<_, Vec<_>>::new();
-    for (at, (name, _)) in candidates.iter().enumerate() {
-        sets.entry(first_of_set(&links, at)).or_default().push(*name);
+    for (at, candidate) in candidates.iter().enumerate() {
+        sets.entry(first_of_set(&links, at)).or_default().push(candidate.name);
     }
     sets.into_values().filter(|set| set.len() > 1).collect()
 }
@@ -122,13 +152,13 @@ fn first_of_set(links: &[usize], mut at: usize) -> usize {
 fn may_be_peer(service: &Service) -> bool {
     let is_task = service.one_off_of.is_some() || service.cron.is_some();
     let spreads_itself = service.is_global || service.has_copy_volumes();
-    service.replicas > 0 && !service.has_no_peers && !is_task && !spreads_itself
+    let has_data = has_only_anonymous(service) || !sources(service).is_empty();
+    service.replicas > 0 && has_data && !service.has_no_peers && !is_task && !spreads_itself
 }
 
-fn origins(service: &Service) -> impl Iterator<Item = Origin<'_>> {
-    let name = service.image.name.as_str();
-    let build = service.peer_traits.as_ref().and_then(|traits| traits.build);
-    (!name.is_empty()).then_some(Origin::Name(name)).into_iter().chain(build.map(Origin::Build))
+fn has_only_anonymous(service: &Service) -> bool {
+    let placement = &service.placement;
+    placement.stays_only_for_anonymous() && placement.volumes.is_empty() && service.replicas == 1
 }
 
 /// The volumes and folders that a service writes. Of an earlier release's record, only the named volumes are known.
@@ -139,41 +169,88 @@ fn sources(service: &Service) -> BTreeSet<&str> {
     }
 }
 
-fn likenesses<'a>(name: &str, service: &'a Service, writers: &Writers<'a>) -> Vec<Likeness<'a>> {
-    let (own, shared): (BTreeSet<_>, BTreeSet<_>) = sources(service)
-        .into_iter()
-        .partition(|source| origins(service).all(|origin| writers[&(origin, *source)] == 1));
-    let traits = service.peer_traits.as_ref();
+impl<'a> Candidate<'a> {
+    fn new(name: &'a str, service: &'a Service) -> Self {
+        let image = Reference::parse(&service.image.name).ok();
+        let build = service.peer_traits.as_ref().and_then(|traits| traits.build);
+        let related = match &image {
+            _ if build.is_some() => has_role(name).then_some(Origin::AnyBuild),
+            Some(image) if !names_version(name, image) => {
+                let repository = image.repository();
+                repository.rsplit('/').next().map(|last| Origin::Program(last.to_owned()))
+            }
+            _ => None,
+        };
 
-    if own.is_empty() {
-        let is_anonymous = service.placement.stays_only_for_anonymous()
-            && service.placement.volumes.is_empty()
-            && service.replicas == 1;
-        if !is_anonymous {
+        let exact = image.map(Origin::Image).into_iter().chain(build.map(Origin::Build));
+        Self { name, service, exact: exact.collect(), related }
+    }
+
+    /// Two candidates are peers if they have one of these in common.
+    fn marks(&self, writers: &Writers<'_>) -> Vec<(&Origin, Likeness<'a>)> {
+        let mut marks = Vec::new();
+        for likeness in self.likenesses(&self.exact, writers) {
+            marks.extend(self.exact.iter().map(|origin| (origin, likeness.clone())));
+        }
+
+        let Some(origin) = &self.related else { return marks };
+        for likeness in self.likenesses(self.related.as_slice(), writers) {
+            match (origin, likeness) {
+                (Origin::Program(_), name @ Likeness::Name(_)) => marks.push((origin, name)),
+                (Origin::AnyBuild, Likeness::Path(path)) => {
+                    marks.push((origin, Likeness::NameAndPath(stem(self.name), path)));
+                }
+                _ => {}
+            }
+        }
+        marks
+    }
+
+    fn likenesses(&self, origins: &[Origin], writers: &Writers<'_>) -> Vec<Likeness<'a>> {
+        let (own, shared): (BTreeSet<_>, BTreeSet<_>) = sources(self.service)
+            .into_iter()
+            .partition(|source| origins.iter().all(|origin| writers[&(origin, *source)] == 1));
+        if own.is_empty() && !has_only_anonymous(self.service) {
             return Vec::new();
         }
-        let command = traits.map(|traits| Likeness::AnonymousCommand(traits.command));
-        return [Likeness::AnonymousName(without_digits(name))]
-            .into_iter()
-            .chain(command)
-            .collect();
-    }
 
-    let mut all = vec![Likeness::Name(without_digits(name))];
-    let Some(traits) = traits else { return all };
-    for (path, _) in traits.data.iter().filter(|(_, source)| own.contains(source.as_str())) {
-        all.push(if shared.is_empty() {
-            Likeness::Path(path)
-        } else {
-            Likeness::PathAndCommand(path, traits.command)
-        });
+        let mut all = vec![Likeness::Name(stem(self.name))];
+        let Some(traits) = &self.service.peer_traits else { return all };
+        if own.is_empty() {
+            all.push(Likeness::AnonymousCommand(traits.command));
+        }
+        for (path, _) in traits.data.iter().filter(|(_, source)| own.contains(source.as_str())) {
+            all.push(if shared.is_empty() {
+                Likeness::Path(path)
+            } else {
+                Likeness::PathAndCommand(path, traits.command)
+            });
+        }
+        all
     }
-    all
 }
 
-/// The part of a name that `db`, `db2` and `db-3` have in common.
-fn without_digits(name: &str) -> String {
-    name.chars().filter(char::is_ascii_alphabetic).collect()
+/// The part of a name that `db`, `db2`, `db-b` and `db-replica` have in common.
+fn stem(name: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    let words = name.split(|sign: char| !sign.is_ascii_alphabetic());
+    let long: String = words.clone().filter(|word| word.len() > 1).collect();
+    let letters = if long.is_empty() { words.collect() } else { long };
+    ROLES.iter().fold(letters, |rest, role| rest.replace(role, ""))
+}
+
+fn has_role(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ROLES.iter().any(|role| name.contains(role))
+}
+
+/// Whether the digits in a name are the version of its image, as in `mysql57` beside `mysql80`.
+fn names_version(name: &str, image: &Reference) -> bool {
+    let digits: String = name.chars().filter(char::is_ascii_digit).collect();
+    let tag = image.tag.as_deref().unwrap_or_default();
+    let mut numbers = tag.split(|sign: char| !sign.is_ascii_digit()).filter(|own| !own.is_empty());
+    let Some(major) = numbers.next() else { return false };
+    digits.strip_prefix(major).is_some_and(|rest| rest.is_empty() || Some(rest) == numbers.next())
 }
 
 #[cfg(test)]
@@ -253,6 +330,31 @@ mod tests {
         ] {
             let sets: Vec<_> = of(&project(services)).iter().map(|set| set.join(" ")).collect();
             assert_eq!(sets.join("; "), expected, "{services}");
+        }
+    }
+
+    #[test]
+    fn the_clusters_of_guides_are_found() {
+        for (services, are_peers) in [
+            ("redis-master anonymous command=1, redis-replica anonymous command=2", true),
+            ("redis anonymous command=1, redis_slave_1 anonymous command=2", true),
+            ("pgmaster a:/d, pgslave anonymous", true),
+            ("primary a:/p, secondary b:/s", true),
+            ("node-a anonymous command=1, node-b anonymous command=2", true),
+            ("left a:/d image=mongo, right b:/d image=docker.io/library/mongo:latest", true),
+            ("mongo1 a:/d image=mongo:8, mongo2 b:/d image=mongo:7.0", true),
+            ("minio1 a:/d image=minio/minio, minio2 b:/d image=quay.io/minio/minio", true),
+            ("db-master a:/d image=m build=1, db-slave b:/d image=s build=2", true),
+            ("db-master a:/d image=m build=1, mq-slave b:/d image=s build=2", false),
+            ("service-a a:/d image=a build=1, service-b b:/d image=b build=2", false),
+            ("shop a:/d image=postgres:13, wiki b:/d image=postgres:16", false),
+            ("pg13 a:/d image=postgres:13, pg16 b:/d image=postgres:16-alpine", false),
+            ("mysql57 a:/d image=mysql:5.7, mysql80 b:/d image=mysql:8.0.40", false),
+            ("app1 a:/d image=app:7, app2 a:/d image=app:8", false),
+            ("spark-master anonymous command=1, spark-worker anonymous command=2", false),
+            ("a anonymous command=1, b anonymous command=2", false),
+        ] {
+            assert_eq!(!of(&project(services)).is_empty(), are_peers, "{services}");
         }
     }
 
