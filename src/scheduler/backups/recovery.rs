@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::backups::{Machine, Part, Recovered, Saved};
 use fleet_types::volumes::Transfer;
-use fleet_types::{Goal, OwnData, State, VolumeHost};
+use fleet_types::{Goal, OwnData, Project, State, VolumeHost, peers};
 use planner::check_destination;
 use planner::commands::Refusal;
 
@@ -164,12 +164,38 @@ impl<'a> Recovery<'a> {
                 Err(misfit) => why = misfit.to_string(),
             }
         }
-        fitting.sort_by_cached_key(|host| self.rank(state, &host.name));
+        let peer_hosts = self.peer_hosts(state);
+        fitting.sort_by_cached_key(|host| self.rank(state, &host.name, &peer_hosts));
         if fitting.is_empty() { Err(Refusal::Invalid(why)) } else { Ok(fitting) }
     }
 
-    /// First comes the host with the volumes of an interrupted attempt, then the home host, a server, and the emptiest.
-    fn rank(&self, state: &State, host: &str) -> (bool, bool, bool, usize) {
+    /// The host of each peer of the lost services, also of those that have just been restored.
+    fn peer_hosts<'s>(&self, state: &'s State) -> Vec<&'s str> {
+        let mut hosts = Vec::new();
+        for (name, project) in &state.projects {
+            let lost = self.loss.services.iter().filter(|lost| lost.project == *name);
+            let lost: BTreeSet<_> = lost.map(|lost| lost.service.as_str()).collect();
+            let mut records = lost.iter().filter_map(|service| project.services.get(*service));
+            if lost.is_empty() || records.any(|service| service.placement.packs) {
+                continue;
+            }
+
+            let sets = peers::of(project).into_iter();
+            let members = sets.filter(|set| set.iter().any(|peer| lost.contains(peer))).flatten();
+            let others = members.filter(|peer| !lost.contains(peer));
+            hosts.extend(others.filter_map(|peer| host_of(state, (name, project), peer)));
+        }
+        hosts
+    }
+
+    /// First comes the host with the volumes of an interrupted attempt. Then come the one with the fewest peers, the home host, a
+    /// server, and the emptiest.
+    fn rank(
+        &self,
+        state: &State,
+        host: &str,
+        peer_hosts: &[&str],
+    ) -> (bool, usize, bool, bool, usize) {
         let projects = || {
             self.loss
                 .services
@@ -188,6 +214,7 @@ impl<'a> Recovery<'a> {
             .map(|own| own.instances.len());
         (
             !has_volume,
+            peer_hosts.iter().filter(|other| **other == host).count(),
             !is_home,
             !self.loss.homes.is_empty() && !state.servers.contains(host),
             copies.sum(),
@@ -293,6 +320,25 @@ impl<'a> Recovery<'a> {
         }
         all
     }
+}
+
+/// The host with the data of a service. A restored one has no container there yet.
+fn host_of<'s>(
+    state: &'s State,
+    (name, project): (&str, &'s Project),
+    service: &str,
+) -> Option<&'s str> {
+    let record = project.services.get(service)?;
+    if let Some(volume) = record.placement.volumes.iter().find_map(|own| state.volumes.get(own)) {
+        return Some(&volume.host);
+    }
+
+    let assignments = state.assignments.get(name).into_iter().flatten();
+    let mut present = assignments.filter(|(host, _)| state.hosts.contains_key(*host));
+    let found = present.find(|(_, assignment)| {
+        assignment.instances.values().any(|instance| instance.service == service)
+    });
+    found.map(|(host, _)| host.as_str()).or(record.restored_on.as_deref())
 }
 
 #[cfg(test)]

@@ -3,3 +3,4 @@
 mod copies;
 mod coverage;
 mod histories;
+mod peers;
