@@ -6,7 +6,8 @@ use fleet_types::standby::{Contact, Failover, Lag};
 use fleet_types::{Loss, Summary};
 use serde_json::json;
 
-use forecast::effects_of_loss;
+use fleet_types::template::Blobs;
+use forecast::{Advisor, effects_of_loss};
 use planner::testing::Fleet;
 
 fn deployed(max_loss_ms: Option<u64>) -> Fleet {
@@ -17,7 +18,8 @@ fn deployed(max_loss_ms: Option<u64>) -> Fleet {
 
 fn forecast(fleet: &mut Fleet, host: &str, has_quorum: bool) -> Vec<String> {
     let before = format!("{:?}", fleet.state);
-    let effects = effects_of_loss(&mut fleet.state, host, has_quorum);
+    let blobs = Blobs::default();
+    let effects = effects_of_loss(&mut fleet.state, host, has_quorum, &mut Advisor::new(&blobs));
     assert_eq!(format!("{:?}", fleet.state), before);
     effects.iter().map(|effect| format!("{}: {}", effect.harm, effect.text)).collect()
 }

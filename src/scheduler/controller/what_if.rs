@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::ingress::NameView;
+use fleet_types::template::Blobs;
 use fleet_types::what_if::{Effect, Forecast, Harm, Target};
 use fleet_types::{Standing, State};
-use forecast::{cost_of_loss, effects_of_loss, unready_containers};
+use forecast::{Advisor, Site, cost_of_loss, effects_of_loss, unready_containers};
 
 use crate::ingress;
 
@@ -15,7 +16,12 @@ const CONTAINERS_MAX: usize = 100_000;
 const HOSTS_MAX: usize = 200;
 
 /// Examines the loss of one host, or of each that is up. `voters` says of each voting server whether it works.
-pub fn forecast(mut state: State, voters: &BTreeMap<String, bool>, only: Option<&str>) -> Forecast {
+pub fn forecast(
+    mut state: State,
+    voters: &BTreeMap<String, bool>,
+    only: Option<&str>,
+    blobs: &Blobs,
+) -> Forecast {
     let names = ingress::names(&state, None);
     let up = state.hosts.keys().filter(|host| state.standing(host) == Standing::Up);
     let working = voters.iter().filter(|(_, works)| **works).map(|(name, _)| name);
@@ -34,6 +40,7 @@ pub fn forecast(mut state: State, voters: &BTreeMap<String, bool>, only: Option<
     });
 
     let mut forecast = Forecast { unready: unready_containers(&state), ..Forecast::default() };
+    let mut advisor = Advisor::new(blobs);
     let mut cost = 0;
     for host in hosts {
         if cost > CONTAINERS_MAX || forecast.hosts.len() >= HOSTS_MAX {
@@ -49,11 +56,22 @@ pub fn forecast(mut state: State, voters: &BTreeMap<String, bool>, only: Option<
                 .iter()
                 .filter_map(|(name, view)| of_site(&state, (name, view), &host, has_quorum)),
         );
-        effects.extend(effects_of_loss(&mut state, &host, has_quorum));
+        effects.extend(effects_of_loss(&mut state, &host, has_quorum, &mut advisor));
         effects.sort_by_key(|effect| (effect.harm, effect.target));
         forecast.hosts.insert(host, effects);
     }
     forecast
+}
+
+/// The host names of a project that have only one entry host.
+pub(crate) fn sites_with_one_entry(state: &State, project: &str) -> Vec<Site> {
+    let names = ingress::names(state, Some(project)).into_iter();
+    let lonely = names.filter(|(_, view)| view.hosts.len() == 1);
+    let sites = lonely.filter_map(|(name, view)| {
+        let host = view.hosts.into_keys().next()?;
+        Some(Site { name, host, remedy: remedy_for_only_entry(state) })
+    });
+    sites.collect()
 }
 
 fn of_quorum(voters: &BTreeMap<String, bool>, host: &str) -> Option<Effect> {
@@ -123,8 +141,10 @@ fn remedy_for_only_entry(state: &State) -> &'static str {
     let settings = state.ingress.settings.as_ref();
     if state.hosts.keys().any(|host| ingress::label(state, host) == Some(true)) {
         "portolan node label HOST ingress=yes, for a second host"
-    } else if state.servers.len() < 2 {
+    } else if state.hosts.len() < 2 {
         "portolan node add USER@HOST"
+    } else if state.servers.len() < 2 {
+        "portolan node label HOST ingress=yes, for two hosts"
     } else if settings.is_none_or(|own| own.servers_are_entries != Some(true)) {
         "portolan ingress set --entry-hosts servers"
     } else {

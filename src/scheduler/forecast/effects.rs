@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fleet_types::backups::age;
 use fleet_types::standby::Standby;
+use fleet_types::template::Blobs;
 use fleet_types::what_if::{Effect, Harm, Target};
 use fleet_types::{
     Assignment, Health, Instance, Journal, Loss, OwnData, Phase, Progress, Project, Report,
@@ -12,7 +13,8 @@ use fleet_types::{
 };
 use planner::dry_run;
 
-use crate::remedy::{Remedy, follows_standby};
+use crate::advisor::{Advisor, Outage, allows_one_replica};
+use crate::remedy::Remedy;
 use crate::standby::{Takeover, of_receiver};
 
 /// Longer than any wait of the planner for a host.
@@ -21,7 +23,12 @@ const LONG_GONE: Duration = Duration::from_hours(24);
 /// The effects of a host's loss on services and their data. Without a quorum, nothing is replaced.
 ///
 /// The state is changed for the plans, and is as before afterwards. That costs less than a copy for each host.
-pub fn effects_of_loss(state: &mut State, host: &str, has_quorum: bool) -> Vec<Effect> {
+pub fn effects_of_loss(
+    state: &mut State,
+    host: &str,
+    has_quorum: bool,
+    advisor: &mut Advisor<'_>,
+) -> Vec<Effect> {
     let names: Vec<_> = projects_on(state, host).cloned().collect();
     let before: Vec<_> = names.iter().map(|name| count_copies(state, name, host)).collect();
     let after = if has_quorum {
@@ -42,14 +49,14 @@ pub fn effects_of_loss(state: &mut State, host: &str, has_quorum: bool) -> Vec<E
                 Harmed { state, host, project: (name, project), service: (service, record) };
             let copies = before.get(service).copied().unwrap_or_default();
             match &takeover {
-                Some(takeover) if harmed.follows_standby() => {
+                Some(takeover) if harmed.outage().follows_standby() => {
                     if copies.here > 0 && !harmed.is_job() {
                         effects.push(takeover.of_service(name, service, host));
                     }
                 }
                 _ => {
-                    effects.extend(harmed.of_job().or_else(|| harmed.of_data()));
-                    effects.extend(harmed.of_copies(copies, after, has_quorum));
+                    effects.extend(harmed.of_job().or_else(|| harmed.of_data(advisor.blobs)));
+                    effects.extend(harmed.of_copies(copies, after, has_quorum, advisor));
                 }
             }
             effects.extend(harmed.of_ports(copies));
@@ -237,6 +244,11 @@ struct Harmed<'a> {
 }
 
 impl Harmed<'_> {
+    fn outage(&self) -> Outage<'_> {
+        let Self { state, host, project, service } = *self;
+        Outage { state, host, project, service }
+    }
+
     fn name(&self) -> String {
         format!("{}/{}", self.project.0, self.service.0)
     }
@@ -264,12 +276,13 @@ impl Harmed<'_> {
         self.service.1.cron.is_some() || self.project.1.is_job(self.service.0)
     }
 
-    /// Whether it runs wherever the data of its project's standby is.
-    fn follows_standby(&self) -> bool {
-        follows_standby(self.state, self.project.0, self.service)
-    }
-
-    fn of_copies(&self, before: Copies, after: &Outcome, has_quorum: bool) -> Option<Effect> {
+    fn of_copies(
+        &self,
+        before: Copies,
+        after: &Outcome,
+        has_quorum: bool,
+        advisor: &mut Advisor<'_>,
+    ) -> Option<Effect> {
         let service = self.service.1;
         if before.here == 0 || self.is_job() || service.is_global && before.elsewhere > 0 {
             return None;
@@ -285,12 +298,9 @@ impl Harmed<'_> {
 
         if left == 0 {
             let text = format!("is down until {} is back: {why}", self.host);
-            let remedy = if has_quorum {
-                Remedy::for_outage(self.state, self.project.0, self.service.0, self.host)
-            } else {
-                None
-            };
-            let remedy = remedy.map(|remedy| remedy.to_string());
+            let steps = if has_quorum { advisor.for_outage(self.outage()) } else { Vec::new() };
+            let steps: Vec<_> = steps.iter().map(Remedy::to_string).collect();
+            let remedy = (!steps.is_empty()).then(|| steps.join("; and by: "));
             Some(self.effect(Harm::Stops, Target::Service, &text, remedy.as_deref()))
         } else if before.elsewhere == 0 {
             let text = "is down until a replica has started on another host";
@@ -320,12 +330,16 @@ impl Harmed<'_> {
 
     fn remedy_for_pause(&self, before: Copies) -> Option<&'static str> {
         let service = self.service.1;
-        if service.is_singleton || service.container_name.is_some() {
+        // Each replica of a cache or a queue would have its own anonymous volume, and so only a part of the data.
+        let is_tied = service.placement.stays.is_some() || !service.placement.with.is_empty();
+        if is_tied || allows_one_replica(service) {
             None
         } else if before.here > 1 {
             Some(
                 "replicas on two hosts, which \"portolan node rebalance on\" brings about within minutes",
             )
+        } else if service.upkeep.autoscale.is_some() {
+            Some("min: 2 in x-autoscale, and a max of at least that")
         } else {
             Some("deploy: {replicas: 2}")
         }
@@ -338,8 +352,17 @@ impl Harmed<'_> {
         let text = format!("loses its published ports at {}, its home host", self.host);
         let value = if reach.balances_ports { "[all, balanced]" } else { "all" };
         let advice = format!("x-publish: {value}, and clients that know several hosts");
-        (runs && is_entrance && !reach.ports.is_empty())
-            .then(|| self.effect(Harm::Stops, Target::Ports, &text, Some(&advice)))
+        (runs && is_entrance && !reach.ports.is_empty()).then(|| {
+            let remedy = self.are_ports_free().then_some(advice.as_str());
+            self.effect(Harm::Stops, Target::Ports, &text, remedy)
+        })
+    }
+
+    /// Whether no other project publishes one of its ports, which `x-publish: all` needs on every host.
+    fn are_ports_free(&self) -> bool {
+        let others = self.state.projects.iter().filter(|(name, _)| *name != self.project.0);
+        let mut services = others.flat_map(|(_, project)| project.services.values());
+        services.all(|other| other.reach.ports.is_disjoint(&self.service.1.reach.ports))
     }
 
     /// What it has on this host only, in a few words.
@@ -372,7 +395,7 @@ impl Harmed<'_> {
 
     /// Whether one of its containers has data on this host. An empty anonymous volume is none.
     fn has_own_data_here(&self) -> bool {
-        self.containers_here().any(|name| self.state.has_own_data(self.project.0, self.host, name))
+        self.outage().has_own_data(self.service.0)
     }
 
     /// The image of a database has a volume, also where it only runs a migration.
@@ -395,7 +418,7 @@ impl Harmed<'_> {
         ))
     }
 
-    fn of_data(&self) -> Option<Effect> {
+    fn of_data(&self, blobs: &Blobs) -> Option<Effect> {
         let data = self.data_here().join(", ");
         if data.is_empty() {
             return None;
@@ -419,7 +442,7 @@ impl Harmed<'_> {
             None if self.service.1.upkeep.backup.is_some() => {
                 (format!("{data}, which has no backup yet"), Some("portolan backup now"))
             }
-            None => (format!("{data}, which has no backup"), Some("x-backup: true")),
+            None => (format!("{data}, which has no backup"), self.remedy_for_loss(blobs)),
         };
         Some(self.effect(
             Harm::Loses,
@@ -427,5 +450,28 @@ impl Harmed<'_> {
             &format!("loses {what}, unless the disk comes back"),
             remedy,
         ))
+    }
+
+    /// The form of `x-backup` that `up` accepts for the service, if there is one.
+    fn remedy_for_loss(&self, blobs: &Blobs) -> Option<&'static str> {
+        let (name, service) = self.service;
+        let placement = &service.placement;
+        if service.is_global || placement.stays.is_some() && service.replicas > 1 {
+            return None;
+        }
+
+        // The files of one replica are a backup only if it has all data, and shares nothing with the others.
+        let mut others = self.project.1.services.iter().filter(|(other, _)| *other != name);
+        let shares = !placement.volumes.is_empty()
+            || placement.home.is_some()
+            || service.uses_store && others.any(|(_, other)| other.uses_store);
+        let is_partial = service.has_copy_volumes() && (service.primary.is_none() || shares);
+
+        let template = blobs.template(self.project.0, &service.template).unwrap_or_default();
+        if is_partial || template.volume_without_folder().is_some() {
+            service.cron.is_none().then_some("x-backup: {command: COMMAND}, which prints a dump")
+        } else {
+            Some("x-backup: true")
+        }
     }
 }

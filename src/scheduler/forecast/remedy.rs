@@ -1,27 +1,37 @@
-//! Chooses the advice for a service that the loss of a host would stop.
-//!
-//! The advice must be safe for any application, and `up` must accept it. So it never names `x-per-replica`: nothing here
-//! tells a database that replicates its data from a folder of uploads, which that key would split.
+//! The advice for a service that the loss of a host would stop. `advisor` chooses it.
 
 use std::fmt;
 
-use fleet_types::{Project, Service, State, Volume, peers};
-use planner::mounts::needs_home;
+use fleet_types::standby::Rule;
 
-/// What prevents the outage of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The `max_loss` that is advised, unless the snapshots are too rare for it.
+pub(crate) const MAX_LOSS_SECONDS: u64 = 30;
+
+const STANDBY: &str = "x-standby: {max_loss: 30s}";
+const CONVERT: &str = "added with \"up -d --convert\"";
+
+/// One step against the outage of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Remedy {
     Standby,
-    /// The project has a service with `x-per-replica`, beside which `x-standby` is refused.
-    StandbyInOwnProject,
-    MaxLoss,
+    /// These services have their data on several hosts on purpose, and a standby keeps all data of a project on one.
+    StandbyWithout(String),
+    /// `up` would refuse the key, or no host could be the standby host. The text says why, and what to do.
+    StandbyAfter(String),
+    MaxLoss {
+        seconds: u64,
+    },
     ReadyStandby,
     /// Other projects may use the volume, so `x-standby` can't keep it.
     FileServer,
     SharedPlugin,
-    Replicas,
+    Replicas(usize),
+    /// All replicas have their own volumes on one host, and nothing moves those unasked.
+    ReplicasApart,
     /// It is one of two peers, which have no majority without it.
-    ThirdPeer,
+    ThirdPeer {
+        allows_standby: bool,
+    },
     /// Half of its peers or more share its host.
     PeersApart,
     /// A majority of its peers is on other hosts. Only the user knows whether they do its work.
@@ -32,147 +42,68 @@ pub(crate) enum Remedy {
 }
 
 impl Remedy {
-    /// The advice for a service that no other host takes from `host`. `None` if no key helps, as for a service with a device.
-    pub(crate) fn for_outage(state: &State, project: &str, name: &str, host: &str) -> Option<Self> {
-        let record = state.projects.get(project)?;
-        let service = record.services.get(name)?;
-        if follows_standby(state, project, (name, service)) {
-            return Some(Self::ReadyStandby);
-        }
-        if service.has_copy_volumes() {
-            return Some(Self::Replicas);
-        }
-        if let Some(remedy) = Self::for_peer(state, (project, record), name, host) {
-            return Some(remedy);
-        }
-
-        // No key of the data helps while no other host may run the service.
-        let mut others = state.hosts.keys().filter(|other| *other != host).peekable();
-        if others.peek().is_none() {
-            return Some(Self::AnotherHost);
-        }
-        let constraints = &service.placement.constraints;
-        if !others.any(|other| constraints.iter().all(|own| state.meets(other, own))) {
-            return Some(Self::Constraints);
-        }
-
-        // A service also waits for the host of those with which it has to stay.
-        let companions =
-            service.placement.with.keys().filter_map(|other| record.services.get(other));
-        let group: Vec<_> = [service].into_iter().chain(companions).collect();
-        let mut for_data =
-            group.iter().filter_map(|own| Self::for_data(state, (project, record), own));
-        if let Some(remedy) = for_data.next() {
-            Some(remedy)
-        } else if group.iter().any(|own| own.placement.home.is_some() || own.is_global) {
-            None
-        } else {
-            Some(Self::AnotherHost)
-        }
+    /// The `max_loss` for a standby that has none. It must be at least twice as long as `every`.
+    pub(crate) fn max_loss(rule: &Rule) -> Self {
+        let least = rule.every_ms.saturating_mul(2).div_ceil(1000);
+        Self::MaxLoss { seconds: least.clamp(MAX_LOSS_SECONDS, Rule::TIME_MAX.as_secs()) }
     }
 
-    fn for_peer(state: &State, project: (&str, &Project), name: &str, host: &str) -> Option<Self> {
-        let set = peers::of(project.1).into_iter().find(|set| set.contains(&name))?;
-        let assignments = state.assignments.get(project.0)?;
-        let elsewhere = assignments.iter().filter(|(other, _)| *other != host);
-        let instances: Vec<_> = elsewhere.flat_map(|(_, own)| own.instances.values()).collect();
-        let left = set.iter().filter(|peer| instances.iter().any(|own| own.service == **peer));
-
-        Some(if left.count() * 2 > set.len() {
-            Self::PeersGoOn
-        } else if set.len() == 2 {
-            Self::ThirdPeer
-        } else if state.hosts.len() < 3 {
-            Self::AnotherHost
-        } else {
-            Self::PeersApart
-        })
-    }
-
-    fn for_data(
-        state: &State,
-        (name, project): (&str, &Project),
-        service: &Service,
-    ) -> Option<Self> {
-        let volumes: Vec<_> = local_volumes(project, service).collect();
-        if volumes.iter().any(|(_, volume)| volume.has_plugin) {
-            return Some(Self::SharedPlugin);
-        }
-        let is_shared = volumes.iter().any(|(volume, record)| {
-            let mut others = state.projects.iter().filter(|(other, _)| *other != name);
-            record.is_external || others.any(|(_, other)| other.volumes.contains_key(*volume))
-        });
-        if is_shared {
-            return Some(Self::FileServer);
-        }
-
-        // The standby host becomes the home host, so the services that need that one follow the data of any other.
-        let has_written_paths = state.data_homes.contains_key(name);
-        let follows_data = needs_home(service)
-            && (has_written_paths
-                || project.services.values().any(|other| has_data(project, other)));
-        if !has_data(project, service) && !follows_data {
-            None
-        } else if project.services.values().any(Service::has_copy_volumes) {
-            Some(Self::StandbyInOwnProject)
-        } else {
-            Some(Self::Standby)
-        }
-    }
-
-    /// Whether the failover that it brings is decided by a quorum of the servers.
-    pub(crate) fn is_standby(self) -> bool {
-        matches!(self, Self::Standby | Self::StandbyInOwnProject | Self::MaxLoss)
+    /// Whether it brings a failover, which only a quorum of the servers can order.
+    pub(crate) fn needs_quorum(&self) -> bool {
+        !matches!(
+            self,
+            Self::Replicas(_)
+                | Self::ReplicasApart
+                | Self::ThirdPeer { .. }
+                | Self::PeersApart
+                | Self::PeersGoOn
+                | Self::AnotherHost
+        )
     }
 }
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Standby => "x-standby: {max_loss: 30s}, added with \"up -d --convert\"",
-            Self::StandbyInOwnProject => {
-                "x-standby: {max_loss: 30s}, in a project without x-per-replica"
+        match self {
+            Self::Standby => write!(f, "{STANDBY}, {CONVERT}"),
+            Self::StandbyWithout(services) => {
+                write!(f, "{STANDBY}, {CONVERT} in a project without {services}")
             }
-            Self::MaxLoss => "x-standby: {max_loss: 30s}",
-            Self::ReadyStandby => "a standby that is ready; \"portolan status\" says what it lacks",
+            Self::StandbyAfter(why) => write!(f, "x-standby, but only once this is solved: {why}"),
+            Self::MaxLoss { seconds } => write!(f, "x-standby: {{max_loss: {seconds}s}}"),
+            Self::ReadyStandby => {
+                f.write_str("a standby that is ready; \"portolan status\" says what it lacks")
+            }
             Self::FileServer => {
-                "an NFS volume, or x-standby for a volume that only this project has"
+                f.write_str("an NFS volume, or x-standby for a volume that only this project has")
             }
-            Self::SharedPlugin => "x-shared: true on its volume, if all hosts reach that storage",
-            Self::Replicas => "deploy: {replicas: 3, placement: {max_replicas_per_node: 1}}",
-            Self::ThirdPeer => {
-                "a third peer, or x-standby: {max_loss: 30s} if the two are not one cluster"
+            Self::SharedPlugin => {
+                f.write_str("x-shared: true on its volume, if all hosts reach that storage")
             }
-            Self::PeersApart => "a host for each peer; \"portolan status\" says how",
-            Self::PeersGoOn => "its peers on the other hosts, if they are members of one cluster",
-            Self::Constraints => "deploy.placement.constraints that a second host meets",
-            Self::AnotherHost => "portolan node add USER@HOST",
+            Self::Replicas(count) => {
+                write!(f, "deploy: {{replicas: {count}, placement: {{max_replicas_per_node: 1}}}}")
+            }
+            Self::ReplicasApart => {
+                f.write_str("a host for each replica (portolan volume move VOLUME HOST)")
+            }
+            Self::ThirdPeer { allows_standby: true } => write!(
+                f,
+                "a third peer and a host for each, or, if the two are not one cluster, {STANDBY}, {CONVERT}"
+            ),
+            Self::ThirdPeer { allows_standby: false } => {
+                f.write_str("a third peer and a host for each, if the two are one cluster")
+            }
+            Self::PeersApart => f.write_str("a host for each peer; \"portolan status\" says how"),
+            Self::PeersGoOn => {
+                f.write_str("its peers on the other hosts, if they are members of one cluster")
+            }
+            Self::Constraints => {
+                f.write_str("deploy.placement.constraints that a second host meets")
+            }
+            Self::AnotherHost => f.write_str("portolan node add USER@HOST"),
             Self::ThreeServers => {
-                "three servers (portolan node promote HOST, or node add USER@HOST)"
+                f.write_str("three servers (portolan node promote HOST, or node add USER@HOST)")
             }
-        })
+        }
     }
-}
-
-/// Whether a service runs wherever the data of its project's standby is.
-pub(crate) fn follows_standby(state: &State, project: &str, service: (&str, &Service)) -> bool {
-    state.standby(project).is_some_and(|record| record.is_user(service.0) || needs_home(service.1))
-}
-
-fn local_volumes<'a>(
-    project: &'a Project,
-    service: &'a Service,
-) -> impl Iterator<Item = (&'a String, &'a Volume)> {
-    let all = service.placement.volumes.iter();
-    all.filter_map(|name| project.volumes.get_key_value(name))
-        .filter(|(_, volume)| !volume.is_remote)
-}
-
-/// Whether a standby would keep data of this service.
-fn has_data(project: &Project, service: &Service) -> bool {
-    let placement = &service.placement;
-    let has_any = local_volumes(project, service).next().is_some()
-        || placement.stays.is_some()
-        || placement.is_home_for_project_path();
-    has_any && !service.is_global
 }

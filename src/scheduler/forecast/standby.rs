@@ -4,6 +4,8 @@ use fleet_types::State;
 use fleet_types::standby::{Machine, Manual, Standby, report_with_snapshot, why_manual};
 use fleet_types::what_if::{Effect, Harm, Target};
 
+use crate::remedy::Remedy;
+
 /// What follows the loss of an active host whose standby host has a snapshot.
 pub(crate) struct Takeover {
     to: Machine,
@@ -12,7 +14,7 @@ pub(crate) struct Takeover {
 
 enum Kind {
     Automatic { after_ms: u64, max_loss_ms: u64 },
-    ByCommand(Manual),
+    ByCommand(Manual, Option<Remedy>),
     Unfit(String),
     NoQuorum,
 }
@@ -29,7 +31,8 @@ impl Takeover {
         } else if let Some(why) = record.misfit.clone() {
             Kind::Unfit(why)
         } else if let Some(why) = why_manual(state, project, &to, report) {
-            Kind::ByCommand(why)
+            let remedy = (why == Manual::NoMaxLoss).then(|| Remedy::max_loss(&record.rule));
+            Kind::ByCommand(why, remedy)
         } else {
             Kind::Automatic {
                 after_ms: record.rule.after_ms,
@@ -67,10 +70,10 @@ impl Takeover {
                 let seconds = after_ms / 1000;
                 (Harm::Pauses, format!("it fails over to {to}, after {seconds} s"), None)
             }
-            Kind::ByCommand(why) => (
+            Kind::ByCommand(why, remedy) => (
                 Harm::Stops,
                 format!("\"portolan compose -p {project} failover\" starts it on {to}: {why}"),
-                (*why == Manual::NoMaxLoss).then_some("x-standby: {max_loss: 30s}"),
+                remedy.as_ref(),
             ),
             Kind::Unfit(why) => {
                 (Harm::Stops, format!("{host} is back: {to} can't take over: {why}"), None)
@@ -82,7 +85,7 @@ impl Takeover {
 
         let name = format!("{project}/{service}");
         let text = format!("{name} is down until {text}");
-        Effect { harm, target: Target::Service, name, text, remedy: remedy.map(str::to_owned) }
+        Effect { harm, target: Target::Service, name, text, remedy: remedy.map(Remedy::to_string) }
     }
 
     /// The writes that the standby would lack.

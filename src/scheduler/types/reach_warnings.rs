@@ -195,6 +195,12 @@ mod tests {
                 &json!({"ports": ports, "placement": away, "is_on_all_hosts": true}),
                 Some("[all, balanced]"),
             ),
+            (
+                &idle,
+                &json!({"ports": ports, "balances_ports": true, "is_on_all_hosts": true}),
+                None,
+            ),
+            (&balanced, &json!({"ports": ports, "is_on_all_hosts": true}), Some("[all, balanced]")),
             (&idle, &idle, None),
             (&Value::Null, &balanced, None),
             (&Value::Null, &json!({"ports": ports, "replicas": 1}), None),

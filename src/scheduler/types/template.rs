@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use record::{Raw, Record as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::records::Image;
+use crate::keys;
+use crate::placeholders::Placeholders;
+use crate::records::{Image, SLOT};
 
 /// The description of a service's containers. Any change to it replaces them, so it has nothing of
 /// their number, their placement or their dependencies.
@@ -41,9 +44,54 @@ pub struct Template {
     pub primary: Option<RoleCommands>,
 }
 
+impl Template {
+    /// The first named volume that is no plain folder of one host, so that a backup can't save its files.
+    #[must_use]
+    pub fn volume_without_folder(&self) -> Option<&str> {
+        let found = self.volumes.iter().find(|(name, volume)| {
+            let is_bound = volume.options.get("o").is_some_and(|flags| flags.contains("bind"));
+            !matches!(volume.driver.as_str(), "" | "local")
+                || !volume.options.is_empty() && !is_bound
+                || Placeholders::are_in(&name.replace(SLOT, ""))
+                || name.contains(SLOT) && is_bound
+        });
+        found.map(|(name, _)| name.as_str())
+    }
+}
+
 impl std::fmt::Debug for Template {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Template").field("image", &self.image).finish_non_exhaustive()
+    }
+}
+
+/// The blobs of all projects, which a [`State`](crate::State) lacks. The templates are among them.
+#[derive(Clone, Default)]
+pub struct Blobs(BTreeMap<String, Raw>);
+
+impl Blobs {
+    /// Takes the blobs from the scheduler's records, whose keys are without `sched/`.
+    #[must_use]
+    pub fn among(records: impl Iterator<Item = (String, Raw)>) -> Self {
+        Self(records.filter(|(key, _)| key.starts_with(keys::BLOB)).collect())
+    }
+
+    /// The blob of a project with this id.
+    #[must_use]
+    pub fn get(&self, project: &str, id: &str) -> Option<Raw> {
+        self.0.get(&format!("{}{project}/{id}", keys::BLOB)).cloned()
+    }
+
+    /// The template of a project with this id.
+    #[must_use]
+    pub fn template(&self, project: &str, id: &str) -> Option<Template> {
+        Template::decode(&self.get(project, id)?.0).ok()
+    }
+}
+
+impl std::fmt::Debug for Blobs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Blobs").finish_non_exhaustive()
     }
 }
 

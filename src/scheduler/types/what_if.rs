@@ -74,7 +74,7 @@ pub enum Target {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Risks {
-    /// The names of the services, by the host that they need.
+    /// The names of the services and the host names of their routes, by the host that they need.
     pub hosts: BTreeMap<String, Vec<String>>,
     /// The lines of a Compose file and the commands that prevent it.
     pub remedies: Vec<String>,
@@ -86,6 +86,12 @@ pub struct Risks {
 pub struct KnownRisks {
     /// The names of the services.
     pub services: BTreeSet<String>,
+    /// The host names that have only one entry host.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub sites: BTreeSet<String>,
+    /// A hash of what the risks depend on. While it is the same, there are no new ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<u64>,
 }
 
 impl Risks {

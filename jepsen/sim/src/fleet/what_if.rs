@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use controller::Admin;
+use fleet_types::template::Blobs;
 use fleet_types::what_if::{Harm, Target};
 use fleet_types::{Health, Phase};
 use tokio::time::sleep;
@@ -25,7 +26,7 @@ pub(super) async fn check_loss(
 ) -> Result<usize, String> {
     let name = victim.link.name.clone();
     let state = admin.state().await.map_err(|error| error.to_string())?;
-    let forecast = controller::forecast(state, &BTreeMap::new(), Some(&name));
+    let forecast = controller::forecast(state, &BTreeMap::new(), Some(&name), &Blobs::default());
     let effects = forecast.hosts.get(&name).ok_or(format!("{name} gets no forecast"))?;
 
     let loses_database =

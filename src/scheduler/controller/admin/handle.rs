@@ -18,6 +18,7 @@ use fleet_types::ingress::{CLAIMS, dns_changes};
 use fleet_types::labels::{HOST_INGRESS_ADDRESS, HOST_LOGIN};
 use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use fleet_types::standby::Standby;
+use fleet_types::template::Blobs;
 use fleet_types::volumes::ConversionPlan;
 use fleet_types::{HostSettings, Options, Project, Service, State, Summary, keys};
 use futures::future::BoxFuture;
@@ -106,6 +107,12 @@ impl Admin {
     /// If the store can't be reached. So do the other methods.
     pub async fn state(&self) -> Result<State> {
         Ok(self.read(|_| true).await?.state)
+    }
+
+    /// The same with the blobs.
+    pub(crate) async fn state_with_blobs(&self) -> Result<(State, Blobs)> {
+        let Snapshot { records, state } = self.read(|_| true).await?;
+        Ok((state, Blobs::among(records.into_iter().map(|(key, stored)| (key, stored.value)))))
     }
 
     /// What a command for one project needs, decoded and as it is stored.

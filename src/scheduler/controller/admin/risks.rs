@@ -3,13 +3,15 @@
 use base::model::Feature;
 use client::{Raw, Record as _};
 use fleet_types::keys;
+use fleet_types::template::Blobs;
 use fleet_types::what_if::{KnownRisks, Risks};
-use forecast::{Review, review};
+use forecast::{Review, fingerprint, needs_room, review};
 
 use super::error::AdminError;
 use super::handle::Admin;
 use super::memory::decoded;
 use crate::store;
+use crate::what_if::sites_with_one_entry;
 
 impl Admin {
     /// The risks of a project that no earlier call has returned.
@@ -23,12 +25,25 @@ impl Admin {
             return Ok(Risks::default());
         }
 
-        let (state, records) = self.project_records(project).await?;
+        let (mut state, records) = self.project_records(project).await?;
         let key = format!("{}{project}", keys::RISK);
         let stored = records.get(&key);
         let before: KnownRisks = decoded(stored)?;
+        let sites = sites_with_one_entry(&state, project);
+        if before.fingerprint == Some(fingerprint(&state, project, &sites)) {
+            return Ok(Risks::default());
+        }
+
+        // The containers of other projects are decoded only if they can be in the way.
+        if state.projects.get(project).is_some_and(needs_room) {
+            let others = self.state().await?.assignments.into_iter();
+            state.assignments.extend(others.filter(|(name, _)| name != project));
+        }
+
+        let blobs = Blobs::among(records.iter().map(|(key, own)| (key.clone(), own.value.clone())));
         let (name, earlier) = (project.to_owned(), before.clone());
-        let work = tokio::task::spawn_blocking(move || review(state, &name, &earlier)).await;
+        let work = move || review(state, &name, &earlier, &sites, &blobs);
+        let work = tokio::task::spawn_blocking(work).await;
         let Review { new, known } = work.map_err(|error| AdminError::Refused(error.to_string()))?;
 
         // If the project has changed or ended meanwhile, nothing is written, and the next `up` says it again.

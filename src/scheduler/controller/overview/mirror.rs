@@ -119,7 +119,7 @@ impl Mirror {
 
         // The plans take long, so they get a state of their own, and one request has its turn at a time.
         let turn = Arc::clone(&self.forecasting).lock_owned().await;
-        let mut state = self.admin.state().await?;
+        let (mut state, blobs) = self.admin.state_with_blobs().await?;
         if !state.standbys.is_empty() {
             self.admin.read_samples(&mut state).await;
             // The forecast needs only the lags. The plans must not follow the load of this moment.
@@ -129,7 +129,7 @@ impl Mirror {
         let only = host.clone();
         let work = move || {
             let _turn = turn;
-            crate::forecast(state, &voters, only.as_deref())
+            crate::forecast(state, &voters, only.as_deref(), &blobs)
         };
         let forecast = tokio::task::spawn_blocking(work).await;
         let forecast = forecast.map_err(|error| AdminError::Refused(error.to_string()))?;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::go_format::{millis, parse_bool, parse_duration_nanos};
+use fleet_types::OwnData;
 use fleet_types::backups::{Keep, Method, Rule, Test};
-use fleet_types::{OwnData, Placeholders, SLOT};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -90,14 +90,7 @@ impl Draft<'_> {
                 "command needs a running container, which x-cron doesn't keep".to_owned()
             });
         }
-        let foreign = self.template.volumes.iter().find(|(name, volume)| {
-            let is_bound = volume.options.get("o").is_some_and(|flags| flags.contains("bind"));
-            !matches!(volume.driver.as_str(), "" | "local")
-                || !volume.options.is_empty() && !is_bound
-                || Placeholders::are_in(&name.replace(SLOT, ""))
-                || name.contains(SLOT) && is_bound
-        });
-        if let Some((name, _)) = foreign {
+        if let Some(name) = self.template.volume_without_folder() {
             return Some(format!("the volume {name} is no plain folder of one host; use command"));
         }
         let is_empty =

@@ -1,52 +1,24 @@
 //! The line with which `up` ends if the loss of a single host would stop a service.
 
+use fleet_types::Health;
 use fleet_types::api::Change;
 use fleet_types::what_if::KnownRisks;
-use fleet_types::{Health, Volume};
-use planner::testing::{Fleet, database, on, shop};
-use serde_json::{Value, json};
+use planner::testing::{database, on, shop};
+use serde_json::json;
 
-use crate::review;
+use super::fleet::{STANDBY, blobs, first_time, fleet, told, up, with_volume};
+use crate::{Site, fingerprint, needs_room, review};
 
-const STANDBY: &str = "x-standby: {max_loss: 30s}, added with \"up -d --convert\"";
 const SERVERS: &str = "three servers (portolan node promote HOST, or node add USER@HOST)";
-
-/// A fleet whose first three hosts are servers.
-fn fleet(hosts: usize, services: &Value) -> Fleet {
-    let mut fleet = Fleet::new(hosts);
-    fleet.state.servers = fleet.state.hosts.keys().take(3).cloned().collect();
-    fleet.up(services);
-    fleet
-}
-
-fn with_volume(name: &str) -> Value {
-    json!({"image": {"name": name}, "placement": {"volumes": [name]}})
-}
-
-/// `SERVICE@HOST ...: REMEDY; ...` of the new risks.
-fn told(fleet: &Fleet, known: &mut KnownRisks) -> String {
-    let result = review(fleet.state.clone(), "p", known);
-    *known = result.known;
-    let mut names = Vec::new();
-    for (host, services) in &result.new.hosts {
-        names.extend(services.iter().map(|name| format!("{name}@{host}")));
-    }
-
-    let text = format!("{}: {}", names.join(" "), result.new.remedies.join("; "));
-    text.trim_matches([':', ' ']).to_owned()
-}
-
-fn first_time(fleet: &Fleet) -> String {
-    told(fleet, &mut KnownRisks::default())
-}
 
 #[test]
 fn the_advice_fits_the_service() {
     let uploads = json!({"replicas": 3, "placement": {"volumes": ["uploads"]}});
     let socket = json!({"placement": {"home": "mounts /var/run/docker.sock"}});
-    let mut beside_database = database(3);
-    beside_database["files"] = with_volume("files");
-    let pinned = json!({"placement": {"volumes": ["data"], "constraints": on("h2")}});
+    let in_memory =
+        json!({"placement": {"volumes": ["a"]}, "volume": {"options": {"type": "tmpfs"}}});
+    let mut named = database(1);
+    named["db"]["container_name"] = "db".into();
     for (services, expected) in [
         (json!({"web": {}, "api": {"replicas": 2}, "agent": {"is_global": true}}), String::new()),
         (database(3), String::new()),
@@ -54,29 +26,10 @@ fn the_advice_fits_the_service() {
         (json!({"app": uploads}), format!("app@h1: {STANDBY}")),
         (json!({"proxy": socket}), "proxy@h1".to_owned()),
         (json!({"proxy": socket, "db": with_volume("db")}), format!("db@h1 proxy@h1: {STANDBY}")),
-        (
-            json!({"db": pinned}),
-            "db@h2: deploy.placement.constraints that a second host meets".into(),
-        ),
-        (
-            beside_database,
-            "files@h1: x-standby: {max_loss: 30s}, in a project without x-per-replica".into(),
-        ),
+        (json!({"cache": in_memory}), "cache@h1".to_owned()),
+        (named, "db@h1".to_owned()),
     ] {
         assert_eq!(first_time(&fleet(3, &services)), expected, "{services}");
-    }
-}
-
-#[test]
-fn a_volume_that_no_standby_can_keep_gets_other_advice() {
-    for (volume, expected) in [
-        (Volume { is_external: true, ..Volume::default() }, "db@h1: an NFS volume"),
-        (Volume { has_plugin: true, ..Volume::default() }, "db@h1: x-shared: true"),
-    ] {
-        let mut fleet = fleet(3, &json!({"db": with_volume("db")}));
-        fleet.state.projects.get_mut("p").unwrap().volumes.insert("db".into(), volume);
-        let text = first_time(&fleet);
-        assert!(text.starts_with(expected), "{text}");
     }
 }
 
@@ -89,12 +42,12 @@ fn a_risk_is_named_once_and_again_after_it_was_gone() {
 
     fleet.change(&Change::Stop([].into()));
     assert_eq!(told(&fleet, known), "");
-    fleet.up(&json!({"db": with_volume("db"), "files": with_volume("files")}));
+    up(&mut fleet, &json!({"db": with_volume("db"), "files": with_volume("files")}));
     assert_eq!(told(&fleet, known), format!("files@h1: {STANDBY}"));
 
-    fleet.up(&json!({"db": with_volume("db"), "files": {"version": 2}}));
+    up(&mut fleet, &json!({"db": with_volume("db"), "files": {"version": 2}}));
     assert_eq!(told(&fleet, known), "");
-    fleet.up(&json!({"db": with_volume("db"), "files": with_volume("files")}));
+    up(&mut fleet, &json!({"db": with_volume("db"), "files": with_volume("files")}));
     assert_eq!(told(&fleet, known), format!("files@h1: {STANDBY}"));
 }
 
@@ -120,7 +73,10 @@ fn nothing_fails_over_from_the_only_server() {
     fleet.state.servers = ["h1".to_owned()].into();
     assert_eq!(first_time(&fleet), format!("web@h1: {SERVERS}"));
 
-    fleet.up(&json!({"db": with_volume("db"), "web": {"replicas": 3}, "api": {"replicas": 3}}));
+    up(
+        &mut fleet,
+        &json!({"db": with_volume("db"), "web": {"replicas": 3}, "api": {"replicas": 3}}),
+    );
     assert_eq!(first_time(&fleet), format!("db@h1: {STANDBY}; {SERVERS}"));
 }
 
@@ -157,7 +113,7 @@ fn peers_are_safe_while_a_majority_is_left() {
 fn the_risks_of_several_hosts_are_one_line() {
     let pinned = json!({"placement": {"constraints": on("h2")}});
     let fleet = fleet(3, &json!({"a": with_volume("a"), "b": with_volume("b"), "c": pinned}));
-    let result = review(fleet.state.clone(), "p", &KnownRisks::default());
+    let result = review(fleet.state.clone(), "p", &KnownRisks::default(), &[], &blobs(&fleet));
     assert_eq!(
         result.new.line().unwrap(),
         format!(
@@ -165,5 +121,76 @@ fn the_risks_of_several_hosts_are_one_line() {
              deploy.placement.constraints that a second host meets. See \"portolan status --what-if\"."
         )
     );
-    assert_eq!(review(fleet.state, "p", &result.known).new.line(), None);
+    assert_eq!(told(&fleet, &mut result.known.clone()), "");
+}
+
+#[test]
+fn each_of_fifty_hosts_is_examined() {
+    let mut services = json!({});
+    for number in 1..=50 {
+        let host = format!("h{number}");
+        let volumes = if number % 2 == 0 { vec![host.as_str()] } else { Vec::new() };
+        services[format!("s{number}")] =
+            json!({"placement": {"constraints": on(&host), "volumes": volumes}});
+    }
+    assert_eq!(first_time(&fleet(50, &services)).matches("@h").count(), 50);
+}
+
+#[test]
+fn the_room_that_other_projects_take_counts() {
+    let port = json!({"number": 80, "protocol": "tcp"});
+    for placement in [json!({"reserved": {"memory": 5_u64 << 30}}), json!({"ports": [port]})] {
+        let services = json!({"web": {"placement": placement}});
+        let mut ours = fleet(3, &services);
+        assert!(needs_room(&ours.state.projects["p"]));
+        assert_eq!(first_time(&ours), "");
+        let before = fingerprint(&ours.state, "p", &[]);
+
+        let mut theirs = fleet(3, &json!({"api": {"replicas": 3, "placement": placement}})).state;
+        theirs.assignments.get_mut("p").unwrap().remove("h1");
+        ours.state.projects.insert("q".to_owned(), theirs.projects["p"].clone());
+        assert_ne!(fingerprint(&ours.state, "p", &[]), before);
+        ours.state.assignments.insert("q".to_owned(), theirs.assignments["p"].clone());
+        assert_eq!(first_time(&ours), "web@h1: portolan node add USER@HOST");
+    }
+}
+
+#[test]
+fn an_unchanged_up_needs_no_review() {
+    let anonymous = json!({"stays": "has one", "stays_for": "anonymous"});
+    let services = json!({"db": with_volume("db"), "cache": {"placement": anonymous}});
+    let mut fleet = fleet(3, &services);
+    let mut known = KnownRisks::default();
+    told(&fleet, &mut known);
+    up(&mut fleet, &services);
+    let mut last = fingerprint(&fleet.state, "p", &[]);
+    assert_eq!(known.fingerprint, Some(last));
+
+    let changes: [fn(&mut planner::testing::Fleet); 5] = [
+        |fleet| fleet.state.servers.clear(),
+        |fleet| fleet.label("h2", "east"),
+        |fleet| fleet.cut(&["h3"], 1),
+        |fleet| fleet.report("p-cache-1").anonymous.entry("/d".into()).or_default().is_empty = true,
+        |fleet| up(fleet, &json!({"db": with_volume("other")})),
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        change(&mut fleet);
+        let next = fingerprint(&fleet.state, "p", &[]);
+        assert_ne!(std::mem::replace(&mut last, next), next, "change {at}");
+    }
+}
+
+#[test]
+fn a_site_with_one_entry_host_is_named_once_and_a_published_port_never() {
+    let fleet = fleet(3, &json!({"web": {"reach": {"ports": [["tcp", 8080]]}}}));
+    let site = Site { name: "a.example".to_owned(), host: "h2".to_owned(), remedy: "a label" };
+    let one = std::slice::from_ref(&site);
+    let line = "The loss of h2 would stop a.example. Prevented by: a label. See \"portolan status --what-if\".";
+
+    let mut known = KnownRisks::default();
+    for (sites, expected) in [(one, Some(line)), (one, None), (&[][..], None), (one, Some(line))] {
+        let result = review(fleet.state.clone(), "p", &known, sites, &blobs(&fleet));
+        assert_eq!(result.new.line().as_deref(), expected);
+        known = result.known;
+    }
 }

@@ -213,9 +213,13 @@ pub(super) fn running_task(state: &State, project: &str, record: &Standby) -> Op
 }
 
 /// Checks that a host could run all services that would follow the data there. The error is for the user.
-pub(crate) fn check_standby_host(state: &State, project: &str, host: &str) -> Result<(), String> {
-    let (Some(view), Some(record), Some((host, _))) =
-        (view_of(state, project), state.standbys.get(project), state.hosts.get_key_value(host))
+pub(crate) fn check_standby_host(
+    state: &State,
+    project: &str,
+    record: &Standby,
+    host: &str,
+) -> Result<(), String> {
+    let (Some(view), Some((host, _))) = (view_of(state, project), state.hosts.get_key_value(host))
     else {
         return Ok(());
     };

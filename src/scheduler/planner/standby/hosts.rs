@@ -54,7 +54,7 @@ pub(super) fn check(state: &State, name: &str, record: &Standby, host: &str) -> 
     if let Some(unmet) = constraints.find(|constraint| !state.meets(host, constraint)) {
         return Err(Misfit::Constraint(unmet.clone()));
     }
-    check_standby_host(state, name, host).map_err(Misfit::Service)
+    check_standby_host(state, name, record, host).map_err(Misfit::Service)
 }
 
 /// Forgets the released hosts that have deleted their snapshots, or have left the fleet.
@@ -157,8 +157,12 @@ fn is_candidate_ready(state: &State, name: &str, record: &Standby, candidate: &M
     has_snapshot && (is_recent || record.standby.is_none())
 }
 
-/// The host for a new standby, or why there is none.
-fn best_host(state: &State, name: &str, record: &Standby) -> Result<Machine, String> {
+/// The host for a new standby.
+///
+/// # Errors
+///
+/// If there is none. The sentence says why.
+pub fn best_host(state: &State, name: &str, record: &Standby) -> Result<Machine, String> {
     let (mut fitting, mut reasons) = (Vec::new(), Vec::new());
     for (host, own) in &state.hosts {
         let machine = Machine { name: host.clone(), id: own.id.clone() };
