@@ -106,8 +106,9 @@ impl Ps {
             let fields = Fields { view: &view, summaries, cuts: !self.no_trunc };
             let mut rows: Vec<_> =
                 containers.iter().map(|container| fields.of(container)).collect();
-            let unplaced = unplaced.filter(|_| self.all || format == Format::Json);
-            rows.extend(unplaced.map(|(name, why)| fields.of_unplaced(name, why)));
+            if self.all || format == Format::Json {
+                rows.extend(unplaced.map(|(name, why)| fields.of_unplaced(name, why)));
+            }
             format.lines(&rows, &fields.of_unplaced("", ""))?
         };
         lines.iter().try_for_each(|line| console.print(line)).map(|()| DONE)
@@ -179,7 +180,11 @@ fn is_removed(ContainerView { instance, report, is_host_up, .. }: &ContainerView
 pub(super) fn is_wanted(container: &ContainerView) -> bool {
     let (instance, report) = (&container.instance, &container.report);
     let is_over = report.phase == Phase::Exited && report.order == instance.order;
+    // It was stopped for the transfer of a volume, and starts again when its host is back.
+    let is_stranded =
+        instance.wanted == Wanted::Stop && instance.history.resumes && !container.is_host_up;
     instance.wanted.is_active() && !is_over
+        || is_stranded
         || report.phase.is_alive()
         || instance.wanted == Wanted::Run && Trouble::of(instance, report).is_some()
 }

@@ -207,7 +207,9 @@ impl Summary {
                     problems.push(Problem::Paused { project: project.into(), container, host });
                 }
                 let (figure, trouble) = match Trouble::of(instance, report) {
-                    _ if !is_up && instance.wanted == Wanted::Run => (&mut self.unplaced, None),
+                    _ if !is_up && is_missed(state, project, instance) => {
+                        (&mut self.unplaced, None)
+                    }
                     trouble @ Some(Trouble::Restarting) if is_up => (&mut self.restarting, trouble),
                     trouble @ Some(_) if is_up || instance.wanted == Wanted::Keep => {
                         (&mut self.failing, trouble)
@@ -234,6 +236,16 @@ impl Summary {
             }
         }
     }
+}
+
+/// Whether a container should run. One that was stopped for a transfer gets no order to start while its host is down.
+fn is_missed(state: &State, project: &str, instance: &Instance) -> bool {
+    let record = state.projects.get(project);
+    let service = record.and_then(|record| record.services.get(&instance.service));
+    instance.wanted == Wanted::Run
+        || instance.wanted == Wanted::Stop
+            && instance.history.resumes
+            && service.is_some_and(|service| service.goal == Goal::Running)
 }
 
 /// A volume of a plugin, if only such volumes tie the service to its host.

@@ -24,7 +24,8 @@ use super::updater::Updater;
 use super::view::{Placed, PlanningView};
 use super::volumes::{hold_copies, make_way};
 use crate::reasons::{
-    Awaited, Blocker, Cause, Immovable, NoHostFits, NoPlace, Stuck, Unfit, WhyHere, WhyLeave,
+    Awaited, Blocker, Cause, Immovable, NoHostFits, NoPlace, PinReason, Stuck, Unfit, WhyHere,
+    WhyLeave,
 };
 
 /// A container that needs a host.
@@ -355,6 +356,15 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             return data.map(|why| Immovable::LostData { service: name, why });
         }
         if let Some(why) = data {
+            // Advice about its anonymous volumes would be false while something else keeps it here.
+            if service.placement.stays_for == Some(OwnData::Anonymous)
+                && let Some(pin) = self.pins.of(placed.instance.number)
+                && pin.host == Some(host)
+                && matches!(pin.reason, PinReason::Volume { .. } | PinReason::Home { .. })
+            {
+                return Some(Immovable::Pinned(pin.reason.clone()));
+            }
+
             let is_leaving = view.state.is_drained(host) || placed.standing != Standing::Up;
             let can_move =
                 placed.standing == Standing::Up && !movable_volumes(view, placed).is_empty();

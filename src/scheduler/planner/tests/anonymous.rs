@@ -2,7 +2,7 @@
 
 use fleet_types::api::Change;
 use fleet_types::volumes::{AnonymousVolume, Intent, Kind, Step, VolumeChange};
-use fleet_types::{Instance, Phase, Wanted};
+use fleet_types::{Instance, Phase, Problem, Summary, Wanted};
 use serde_json::{Value, json};
 
 use crate::check::check;
@@ -149,6 +149,37 @@ fn a_replica_that_writes_as_it_stops_stays_and_the_drain_names_both_ways() {
         why.contains("volume move p-cache-1 HOST") && why.contains("--discard-anonymous"),
         "{why}"
     );
+}
+
+#[test]
+fn a_drain_advises_no_loss_of_anonymous_data_that_would_not_free_the_replica() {
+    for (placement, expected) in [
+        (json!({"volumes": ["data"]}), "volume data is on h1"),
+        (json!({"home": "mounts ./data"}), "needs the home host h1"),
+    ] {
+        let mut fleet = fleet(&cache(placement), false);
+        fleet.drain("h1");
+        let why = &fleet.progress().stuck[CACHE];
+        assert!(why.contains(expected) && !why.contains("--discard-anonymous"), "{why}");
+    }
+}
+
+#[test]
+fn status_names_a_replica_whose_host_is_lost_during_its_move() {
+    for is_stopped in [false, true] {
+        let mut fleet = fleet(&cache(json!({})), false);
+        fleet.begin_move(CACHE);
+        if is_stopped {
+            fleet.change(&Change::Stop(["cache".to_owned()].into()));
+        }
+        fleet.cut(&["h1"], 60);
+        fleet.advance_transfer(Some(Err("h1 is down".to_owned())));
+        fleet.settle();
+
+        let (_, problems) = Summary::count(&fleet.state);
+        let is_named = problems.iter().any(|problem| matches!(problem, Problem::HostDown { .. }));
+        assert_eq!(is_named, !is_stopped, "{problems:?}");
+    }
 }
 
 #[test]
