@@ -7,7 +7,7 @@ use fleet_types::standby::{
     Support, SwitchStep, condition,
 };
 use fleet_types::template::NamedVolume;
-use fleet_types::volumes::{Intent, Kind, Luggage, VolumeChange};
+use fleet_types::volumes::{AnonymousVolume, Intent, Kind, Luggage, VolumeChange};
 use fleet_types::{Project, Standing, Wanted};
 use serde_json::json;
 
@@ -254,6 +254,25 @@ fn anonymous_volumes_that_a_move_has_left_without_a_container_refuse_the_convers
 
     let refusal = case.submit(&converting(Some(automatic()))).unwrap_err();
     assert!(refusal.contains("p-cache-1 without a container"), "{refusal}");
+}
+
+#[test]
+fn anonymous_volumes_on_another_host_are_given_up_only_if_they_cannot_move() {
+    let mut case = Case::new(3);
+    let mut plain = deployment(None);
+    let constraints = serde_json::from_value(on("h2")).unwrap();
+    plain.services.get_mut("cache").unwrap().service.placement.constraints = constraints;
+    case.send(&up(plain)).unwrap();
+    let refusal = case.submit(&converting(Some(automatic()))).unwrap_err();
+    assert!(refusal.contains("compose rm --stop cache"), "{refusal}");
+
+    let volume = AnonymousVolume { name: "v".to_owned(), is_empty: false };
+    case.fleet.report("p-cache-1").anonymous = [("/data".to_owned(), volume)].into();
+    let refusal = case.submit(&converting(Some(automatic()))).unwrap_err();
+    assert!(
+        refusal.ends_with("\"portolan volume move p-cache-1 h1\" brings them there"),
+        "{refusal}"
+    );
 }
 
 #[test]

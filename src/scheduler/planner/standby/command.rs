@@ -14,6 +14,7 @@ use record::{Raw, Record as _};
 use super::parts::{Finder, mounts};
 use super::{conversion, hosts};
 use crate::commands::{Refusal, refuse};
+use crate::plan::has_movable_volumes;
 use crate::plan::mix;
 
 /// What a command means for the standby.
@@ -234,9 +235,10 @@ impl Command<'_> {
                     ));
                 }
                 (Some(other), Part::Anonymous { service, .. }) => {
+                    let cure = self.cure_for_anonymous(service, other, home);
                     return refuse(format!(
                         "x-standby keeps all data on the home host {home}, but {service} has anonymous volumes on \
-                         {other}; \"portolan compose rm --stop {service}\" gives their data up"
+                         {other}; {cure}"
                     ));
                 }
                 (Some(other), Part::Path(path)) => {
@@ -250,6 +252,22 @@ impl Command<'_> {
             }
         }
         Ok(existing)
+    }
+
+    /// Giving the data up is only advised if it can't move, as from a host of an earlier release.
+    fn cure_for_anonymous(&self, service: &str, from: &str, to: &str) -> String {
+        let Finder { state, name, .. } = self.finder;
+        let assignment = state.assignments.get(name).and_then(|all| all.get(from));
+        let mut replicas = assignment.into_iter().flat_map(|assignment| &assignment.instances);
+        let movable = replicas.find(|(container, instance)| {
+            instance.service == service && has_movable_volumes(state, name, container)
+        });
+        match movable {
+            Some((container, _)) => {
+                format!("\"portolan volume move {container} {to}\" brings them there")
+            }
+            None => format!("\"portolan compose rm --stop {service}\" gives their data up"),
+        }
     }
 
     /// The hosts on which the fleet knows of data of a part.
