@@ -54,6 +54,10 @@ pub struct Traits {
     /// The named volumes and the folders that it can write, by their paths in the container.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data: BTreeMap<String, String>,
+    /// Services of the files that mount its volumes beside another service's, or beside a writable folder. While one of them
+    /// is not deployed, as with a backup in a profile, only this says that the data has to stay together.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub tied_by: BTreeSet<String>,
 }
 
 /// What identifies the image of a service.
@@ -87,8 +91,8 @@ struct Candidate<'a> {
     related: Option<Origin>,
 }
 
-/// How many services of each origin write to each volume or folder.
-type Writers<'a> = BTreeMap<(&'a Origin, &'a str), usize>;
+/// How many services of each origin write to each volume or folder, by the [`stem`] of their names.
+type Writers<'a> = BTreeMap<(&'a Origin, &'a str), BTreeMap<String, usize>>;
 
 /// The sets of peers. Each has at least two services, sorted by name, and no service is in two.
 ///
@@ -105,7 +109,8 @@ pub fn of(project: &Project) -> Vec<Vec<&str>> {
     for candidate in &candidates {
         for origin in candidate.exact.iter().chain(&candidate.related) {
             for source in sources(candidate.service) {
-                *writers.entry((origin, source)).or_default() += 1;
+                let by_stem = writers.entry((origin, source)).or_default();
+                *by_stem.entry(stem(candidate.name)).or_default() += 1;
             }
         }
     }
@@ -126,6 +131,13 @@ pub fn of(project: &Project) -> Vec<Vec<&str>> {
         sets.entry(first_of_set(&links, at)).or_default().push(candidate.name);
     }
     sets.into_values().filter(|set| set.len() > 1).collect()
+}
+
+/// A service of the files that is not deployed, and that will need the data of `service` where other data is.
+#[must_use]
+pub fn absent_user<'a>(project: &Project, service: &'a Service) -> Option<&'a str> {
+    let mut users = service.peer_traits.iter().flat_map(|traits| &traits.tied_by);
+    users.find(|user| !project.services.contains_key(*user)).map(String::as_str)
 }
 
 /// Names as a part of a sentence, such as "db1, db2 and db3".
@@ -207,16 +219,23 @@ impl<'a> Candidate<'a> {
     }
 
     fn likenesses(&self, origins: &[Origin], writers: &Writers<'_>) -> Vec<Likeness<'a>> {
-        let (own, shared): (BTreeSet<_>, BTreeSet<_>) = sources(self.service)
-            .into_iter()
-            .partition(|source| origins.iter().all(|origin| writers[&(origin, *source)] == 1));
-        if own.is_empty() && !has_only_anonymous(self.service) {
+        // A helper with the same image may write to the volumes of all members. It has another kind of name.
+        let name = stem(self.name);
+        let mut separate = sources(self.service);
+        separate
+            .retain(|source| origins.iter().all(|origin| writers[&(origin, *source)][&name] == 1));
+        if separate.is_empty() && !has_only_anonymous(self.service) {
             return Vec::new();
         }
 
-        let mut all = vec![Likeness::Name(stem(self.name))];
+        let (own, shared): (BTreeSet<_>, BTreeSet<_>) =
+            sources(self.service).into_iter().partition(|source| {
+                separate.contains(source)
+                    && origins.iter().all(|origin| writers[&(origin, *source)].len() == 1)
+            });
+        let mut all = vec![Likeness::Name(name)];
         let Some(traits) = &self.service.peer_traits else { return all };
-        if own.is_empty() {
+        if separate.is_empty() {
             all.push(Likeness::AnonymousCommand(traits.command));
         }
         for (path, _) in traits.data.iter().filter(|(_, source)| own.contains(source.as_str())) {
@@ -317,6 +336,8 @@ mod tests {
             ("db1 a:/d anonymous, db2 b:/d anonymous, init anonymous", "db1 db2"),
             ("db1 a:/d released, db2 b:/d, other c:/d released", "db1 db2"),
             ("db1 a:/d, db2 b:/d, seed c:/d, web awaits=seed", "db1 db2"),
+            ("db1 a:/d, db2 b:/d, backup a:/a b:/b", "db1 db2"),
+            ("app a:/d, worker a:/d", ""),
             ("db1 a:/d, db2 b:/d image=x", ""),
             ("one a:/d image=p-one build=7, two b:/d image=p-two build=8", ""),
             ("web1, web2", ""),

@@ -4,7 +4,7 @@
 //! whose data has a host are counted first, and the others choose in the order of how few hosts suit them. Nothing here moves a
 //! container: `peers_together` tells the user how to separate those that are deployed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Service, peers};
 
@@ -19,6 +19,8 @@ pub(super) struct Peers<'a> {
     /// The index of each member's set.
     set_of: BTreeMap<&'a str, usize>,
     hosts: BTreeMap<&'a str, &'a str>,
+    /// The members that a service outside of the deployment needs beside other data.
+    tied: BTreeSet<&'a str>,
 }
 
 /// The members of one cluster.
@@ -54,6 +56,9 @@ impl<'a> Peers<'a> {
             all.sets.push(PeerSet { members: members.clone(), counts: BTreeMap::new() });
             for member in members {
                 all.set_of.insert(member, at);
+                if peers::absent_user(view.project, &view.project.services[member]).is_some() {
+                    all.tied.insert(member);
+                }
                 if let Some(copy) = view.copies(member).iter().find(|copy| !view.may_abandon(copy))
                 {
                     all.note(member, copy.host);
@@ -81,13 +86,13 @@ impl<'a> Peers<'a> {
         *counts.entry(host).or_default() += 1;
     }
 
-    /// The peers that services with one host have outside of their group. `None` if they have none, or ask for `pack`.
+    /// The peers that services with one host have outside of their group. `None` if they have none, or are not spread.
     pub(super) fn around(&self, group: &[(&'a str, &'a Service)]) -> Option<PeerHosts<'a>> {
         let at = *group.iter().find_map(|(name, _)| self.set_of.get(name))?;
         let PeerSet { members, counts } = &self.sets[at];
         let own = group.iter().filter(|(name, _)| self.set_of.get(name) == Some(&at));
         let packs = group.iter().any(|(_, service)| service.placement.packs);
-        if packs || own.clone().count() == members.len() {
+        if packs || self.is_tied(group) || own.clone().count() == members.len() {
             return None;
         }
 
@@ -112,6 +117,10 @@ impl<'a> Peers<'a> {
             .hosts
             .keys()
             .filter(|host| group.iter().all(|(_, service)| suits(view, service, host).is_ok()));
-        needs_host.then(|| suitable.count())
+        (needs_host && !self.is_tied(group)).then(|| suitable.count())
+    }
+
+    fn is_tied(&self, group: &[(&'a str, &'a Service)]) -> bool {
+        group.iter().any(|(name, _)| self.tied.contains(name))
     }
 }

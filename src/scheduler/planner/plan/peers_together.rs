@@ -172,6 +172,9 @@ impl<'s, 'a> Crowd<'s, 'a> {
                 Some(why) => return Err(Separation::Home { service, why }),
                 None => {}
             }
+            if let Some(user) = peers::absent_user(view.project, record) {
+                return Err(Separation::AbsentUser { user, service });
+            }
         }
 
         if group.iter().any(|(name, _)| *name != member && self.hosts.contains_key(name)) {

@@ -39,6 +39,10 @@ pub(crate) enum Separation<'a> {
         "They can't be separated while volume {0} is shared; a read-only bind mount gets the same files to all hosts"
     )]
     SharedVolume(&'a str),
+    #[error(
+        "They can't be separated while {user} mounts the volumes of {service} beside other data"
+    )]
+    AbsentUser { user: &'a str, service: &'a str },
     #[error("They can't be separated while the file ties them to each other, or to one service")]
     Linked,
     #[error(

@@ -182,6 +182,9 @@ fn way_out(one: &PinReason<'_>, other: &PinReason<'_>) -> String {
                  home host"
             )
         }
+        (Volume { host, .. }, Volume { volume, .. }) => {
+            format!("; \"portolan volume move {volume} {host}\" brings them together")
+        }
         _ => String::new(),
     }
 }

@@ -48,7 +48,10 @@ fn warning(fleet: &Fleet) -> String {
 
 /// The arguments of each `volume move` in the warning. The servers must accept them.
 fn advised_moves(fleet: &Fleet) -> Vec<String> {
-    let text = warning(fleet);
+    moves_in(fleet, &warning(fleet))
+}
+
+fn moves_in(fleet: &Fleet, text: &str) -> Vec<String> {
     let moves = text.split('"').filter_map(|part| part.strip_prefix("portolan volume move "));
     for words in moves.clone() {
         let (volumes, host) = words.rsplit_once(' ').unwrap();
@@ -203,6 +206,31 @@ fn members_with_anonymous_volumes_are_named_only_if_these_have_content() {
         assert_eq!(warning(&fleet).is_empty(), is_empty);
         assert_eq!(advised_moves(&fleet), moves);
     }
+}
+
+#[test]
+fn members_stay_together_for_a_service_that_is_not_deployed() {
+    let mut services = named(3, &json!({}));
+    for name in ["db2", "db3"] {
+        services[name]["peer_traits"] = json!({"data": {"/d": name}, "tied_by": ["backup"]});
+    }
+    let mut fleet = Fleet::new(3);
+    fleet.up(&services);
+    assert_eq!(hosts(&fleet)[1..], ["h1", "h1"]);
+    assert_ne!(hosts(&fleet)[0], "h1");
+    assert!(warning(&fleet).contains("while backup mounts"), "{}", warning(&fleet));
+}
+
+#[test]
+fn a_new_user_of_separated_volumes_names_a_move_that_is_accepted() {
+    let mut services = named(2, &json!({}));
+    let mut fleet = Fleet::new(2);
+    fleet.up(&services);
+    services["backup"] = json!({"placement": {"volumes": ["db1", "db2"]}});
+    fleet.up(&services);
+
+    let why = &fleet.progress().unplaced["p-backup-1"];
+    assert_eq!(moves_in(&fleet, why), ["db2 h1"]);
 }
 
 #[test]

@@ -196,7 +196,7 @@ fn begin(state: &State, intent: &Intent) -> Result<Transfer> {
 fn begin_with_container(state: &State, cargo: Cargo, to: &str) -> Result<Transfer> {
     let Cargo { host, volumes, replicas } = cargo;
     if let Some(first) = volumes.first().cloned() {
-        let volumes = companions(state, &volumes);
+        let volumes = with_companions(state, &volumes, to);
         let intent =
             Intent { kind: Kind::Move, volumes, host: Some(to.to_owned()), replaces: false };
         return begin_with_volumes(state, intent, &first);
@@ -313,7 +313,7 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
     }
     replicas::check(state, transfer)?;
     check_host(state, transfer).map_err(|misfit| Refusal::Invalid(misfit.to_string()))?;
-    let together = companions(state, &transfer.volumes);
+    let together = with_companions(state, &transfer.volumes, &transfer.to);
     if transfer.kind == Kind::Move && together != transfer.volumes {
         let (all, to) = (Vec::from_iter(together).join(" "), &transfer.to);
         return refuse(format!(
@@ -321,6 +321,15 @@ fn check_users(state: &State, transfer: &Transfer) -> Result {
         ));
     }
     Ok(())
+}
+
+/// These volumes, and those that have to go along because they are not on the host `to` yet.
+fn with_companions(state: &State, volumes: &BTreeSet<String>, to: &str) -> BTreeSet<String> {
+    let mut all = companions(state, volumes);
+    all.retain(|name| {
+        volumes.contains(name) || state.volumes.get(name).is_none_or(|record| record.host != to)
+    });
+    all
 }
 
 pub(super) fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {

@@ -48,6 +48,25 @@ fn peers_have_separate_data_that_they_can_write() {
 }
 
 #[test]
+fn a_service_in_a_profile_ties_the_volumes_that_it_needs_on_one_host() {
+    for (keys, is_tied) in [
+        ("volumes: ['one:/a:ro', 'two:/b:ro']", true),
+        ("volumes_from: [one, 'two:ro']", true),
+        ("volumes: ['one:/a', './backups:/b']", true),
+        ("volumes: ['one:/a', './conf:/b:ro', 'all:/c', /d]", false),
+        ("volumes: ['two:/a', './backups:/b']", false),
+    ] {
+        let rest = format!(
+            "  one: {{image: box, volumes: ['one:/data', /cache]}}\n  two: {{image: box, volumes: ['two:/data', /cache]}}\n  \
+             backup: {{image: box, profiles: [tools], {keys}}}\nvolumes: {{one: , two: , all: }}"
+        );
+        let deployment = translate(&Folder::new().load("", &rest), &at_home()).unwrap().deployment;
+        let user = peers::absent_user(&Project::default(), &deployment.services["one"].service);
+        assert_eq!(user, is_tied.then_some("backup"), "{keys}");
+    }
+}
+
+#[test]
 fn x_peers_is_true_or_false_and_replaces_no_container() {
     let folder = Folder::new();
     let refusal = folder.translate("x-peers: db", "", &at_home()).unwrap_err();
