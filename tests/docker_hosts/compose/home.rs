@@ -1,7 +1,7 @@
 //! A project stays at home, moves to another home host with its data, and waits when that one is lost.
 
 use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
-use crate::docker_hosts::harness::{Engine, Hosts, seconds};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 
 const APP: &str = "
 x-base: &base {image: 'box:1', init: true, command: sleep 1000}
@@ -13,12 +13,18 @@ volumes: {data: {}}
 ";
 const CACHE: &str = "
 services:
-  cache: {image: 'box:1', init: true, command: sleep 1000, volumes: [/data]}
+  cache:
+    image: box:1
+    init: true
+    stop_grace_period: 5m
+    command: sh -c 'trap \"touch /stopping; while [ -e /hold ]; do sleep 0.1; done; exit\" TERM; touch /ready; sleep 3000 & wait'
+    volumes: [/data]
   idle: {image: 'box:1', init: true, command: sleep 2000, volumes: [/data], x-peers: false}
   saver:
     image: box:1
     init: true
-    command: sh -c 'trap \"echo saved >>/data/dump; exit\" TERM; touch /ready; sleep 1000 & wait'
+    stop_grace_period: 5m
+    command: sh -c 'trap \"echo saved >>/data/dump; touch /stopping; while [ -e /hold ]; do sleep 0.1; done; exit\" TERM; touch /ready; sleep 1000 & wait'
     volumes: [/data]
 ";
 const NOTES: &str = "
@@ -27,9 +33,47 @@ services:
 ";
 const DATA: &str = "compose exec -T db sh -c 'cat /folder/sub/row /volume/row /note; stat -c %u:%a /folder /folder/sub' | xargs";
 
+const PRUNE: &str = "docker system prune -f --volumes; docker volume prune -af";
+
+/// Moves a replica from h1 to h2, and stops its service while the container is stopping. So it gets no new container.
+fn move_and_stop(cache: &Project<'_>, service: &str, is_cancelled: bool) {
+    let name = format!("cache-{service}-1");
+    cache.wait_for(&format!("docker exec {name} ls /ready"), seconds(30));
+    cache.shell(&format!(
+        "docker exec {name} sh -c 'rm -f /stopping; touch /hold'
+         portolan volume move {name} h2 >{service}.log 2>&1 &"
+    ));
+    cache.wait_for(&format!("docker exec {name} ls /stopping"), seconds(60));
+
+    cache.shell(&format!("(compose stop {service} && touch {service}.stopped) >/dev/null 2>&1 &"));
+    let is_stopped = r#"curl -s --unix-socket /run/portolan/admin.sock http://a/v1/internal/compose/project/cache |
+        grep '"goal":"stopped"'"#;
+    cache.wait_for(is_stopped, seconds(60));
+    if is_cancelled {
+        cache.shell(&format!("portolan volume cancel {name}"));
+    }
+
+    // The container may end before the command does.
+    cache.shell(&format!("docker exec {name} rm /hold || true"));
+    cache.wait_for(&format!("ls {service}.stopped && ! docker inspect {name}"), seconds(60));
+}
+
+/// Leaves a volume and its note as an agent does that crashes after the removal of a stray container.
+fn leave_content_behind(host: &Host) {
+    let note = r#"{"project":"cache","instance":"cache-lost-1","id":"gone","target":"/data"}"#;
+    let folder = host.file("agent").join("compose/left-behind");
+    host.run(&format!(
+        "volume=$(docker volume create); echo late >$(docker volume inspect -f '{{{{.Mountpoint}}}}' $volume)/row
+         mkdir -p {0}; echo '{note}' >{0}/$volume",
+        folder.display()
+    ));
+}
+
 /// Of the volumes on h1, one stays empty, one has content, and one gets it only when its container stops.
-fn drain_anonymous_volumes(cache: &Project<'_>) {
+fn drain_anonymous_volumes(cache: &Project<'_>, h2: &Host) {
     cache.shell("compose up -d; compose exec -T cache touch /data/row");
+    leave_content_behind(h2);
+
     cache.wait_for("compose exec -T saver ls /ready", seconds(30));
     let ways = [
         "\"portolan volume move cache-saver-1 HOST\"",
@@ -40,9 +84,22 @@ fn drain_anonymous_volumes(cache: &Project<'_>) {
 
     // The drain has stopped it once, and it has started again with its volume.
     cache.wait_for("compose exec -T saver grep saved /data/dump", seconds(60));
-    cache.shell("portolan volume move cache-saver-1 h2; compose ps saver | grep -w h2");
-    cache.shell("compose exec -T saver grep saved /data/dump");
+    move_and_stop(cache, "saver", false);
     cache.wait_for("portolan volume ls | grep -E '^[0-9a-f]{64}.old-.* h1 '", seconds(60));
+    let warning =
+        "(portolan status || true) | grep -o 'volume rm cache-lost-1-data.left-behind-[0-9-]*'";
+    let removal = cache.wait_for(warning, seconds(60)).stdout;
+
+    // Neither the volume that waits for its container nor the one that was left behind is pruned.
+    h2.run(PRUNE);
+    cache.shell("compose start saver; compose ps saver | grep -w h2");
+    cache.shell("compose exec -T saver grep saved /data/dump");
+    let left = removal.trim_start_matches("volume rm ");
+    assert_eq!(
+        h2.run(&format!("docker run --rm -v {left}:/data box:1 cat /data/row")).stdout,
+        "late"
+    );
+    cache.shell(&format!("portolan volume rm --yes {left}"));
 
     cache.shell("portolan node drain -discard-anonymous h1");
     assert_eq!(cache.shell("compose exec -T cache ls /data").stdout, "");
@@ -54,7 +111,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     let [h1, h2] = hosts.all();
     start_cluster(&[h1, h2], 1);
     let cache = Project::new(h1, "cache", CACHE);
-    drain_anonymous_volumes(&cache);
+    drain_anonymous_volumes(&cache, h2);
     assert_eq!(running(&[h2], "cache").len(), 1);
     let up =
         cache.shell("compose down; compose up -d cache; compose down; portolan node activate h1");

@@ -34,7 +34,7 @@ use super::observe::{Observed, WritableFile, anonymous_volumes, label};
 use super::store_ports::StorePorts;
 use super::sweep::Sweeper;
 use super::watch::Cache;
-use super::{hooks, observe, pre_start};
+use super::{hooks, luggage, observe, pre_start};
 use crate::Candidates;
 use crate::runtime::{
     Container, Containers, Creation, Inventory, Runtime, RuntimeError, by_project,
@@ -399,6 +399,7 @@ impl Runtime for Docker {
         let engine = self.engine().await?;
         let found = self.inspect_own(&engine, id).await?.ok_or_else(gone)?;
         self.check_gate(&found)?;
+        luggage::bring_back(&engine, &found).await?;
         self.bring_files(&found, template).await?;
         Box::pin(pre_start::run(&engine, &found, template)).await
     }
@@ -430,6 +431,7 @@ impl Runtime for Docker {
             return self.wait_for_names(&engine, id).await;
         }
         self.check_gate(&found)?;
+        luggage::bring_back(&engine, &found).await?;
         self.bring_files(&found, template).await?;
         join_networks(&engine, &found, template).await?;
         self.follow_store(id, Some(&found)).await;

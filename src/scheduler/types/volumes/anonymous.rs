@@ -11,7 +11,7 @@
 //!   [spares content](crate::OrderOptions::spares_content), and the planner takes it back if there is some.
 //! - **A failover can miss the last writes**, because a lost host can't be asked. If it returns, it keeps them as a volume
 //!   that was [left behind](left_behind_name).
-//! - **No prune deletes the volumes of a replica that a move has left without a container.** Its host [parks](parked_name) them.
+//! - **No prune deletes a volume that has arrived in a move.** Its new host [parks](parked_name) it until a container gets it.
 
 use std::collections::BTreeMap;
 
