@@ -91,6 +91,9 @@ pub struct Creation<'a> {
     /// The id of the container that it will replace. The new one gets a temporary name, and inherits the
     /// anonymous volumes and the changed travelling files.
     pub predecessor: Option<&'a str>,
+    /// The names of the last container's anonymous volumes, by their paths in it. If a user has removed that container, the new
+    /// one inherits those that still exist.
+    pub former_volumes: &'a BTreeMap<String, String>,
     /// Whether its predecessor runs on until it is ready, so that it is worth finding that out soon.
     pub is_awaited: bool,
     /// See [`fleet_types::Instance::needed_volumes`].

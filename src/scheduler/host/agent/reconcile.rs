@@ -15,7 +15,7 @@ use super::images::{Readiness, Templates};
 use super::last_lines::LastLines;
 use super::link::{Desired, Observed, Statuses};
 use super::projects::{Project, Projects};
-use super::removed::removed_container;
+use super::removed::{anonymous_names, removed_container, report_without_container};
 use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
 use super::work::{Key, StepInput, Work};
@@ -308,7 +308,8 @@ impl<R: Runtime> Reconciler<R> {
             let is_held = instance.spec.is_singleton && !may_start_singletons
                 || has_strays && instance.host_id.is_some();
             let is_at_rest = step.is_none() && instance.wanted == Wanted::Run;
-            let mut report = self.advance(key.clone(), (instance, containers), step, is_held);
+            let mut report =
+                self.advance(key.clone(), (instance, containers, last_report), step, is_held);
             if is_at_rest && report.order == instance.order {
                 self.prepare(key, instance, &report, &spares);
             }
@@ -356,8 +357,11 @@ impl<R: Runtime> Reconciler<R> {
             && report.phase == Phase::Running
             && instance.rollout.predecessor.is_none()
         {
-            let input =
-                StepInput { with: Some((upcoming.clone(), template)), ..StepInput::default() };
+            let input = StepInput {
+                with: Some((upcoming.clone(), template)),
+                former_volumes: anonymous_names(report),
+                ..StepInput::default()
+            };
             let step = Step::Create { predecessor: Some(report.id.clone()) };
             self.work.try_once(key, &upcoming.incarnation, step, input);
         }
@@ -394,7 +398,7 @@ impl<R: Runtime> Reconciler<R> {
     fn advance(
         &mut self,
         key: Key,
-        (instance, containers): (&Instance, &[&Container]),
+        (instance, containers, last): (&Instance, &[&Container], Option<&Report>),
         step: Option<Step>,
         is_held: bool,
     ) -> Report {
@@ -405,7 +409,8 @@ impl<R: Runtime> Reconciler<R> {
         });
         let alive = containers.iter().copied().find(|container| container.report.phase.is_alive());
         let shown = started.or(alive).or(own).or(containers.first().copied());
-        let mut report = shown.map(|container| container.report.clone()).unwrap_or_default();
+        let report = shown.map(|container| container.report.clone());
+        let mut report = report.unwrap_or_else(|| report_without_container(instance, last));
         let is_free = self.work.is_free(&key, instance.order);
         report.is_crashing |= self.work.is_crashing(&key);
         report.failed_hook = self.work.failed_hook(&key);
@@ -458,11 +463,10 @@ impl<R: Runtime> Reconciler<R> {
             let runs_pre_start = own.is_some_and(|container| needs_pre_start(instance, container));
             let timeout = instance.options.timeout;
             let is_urgent = is_healed(instance, containers);
-            self.work.start(
-                key,
-                step,
-                StepInput { with: template, timeout, is_urgent, runs_pre_start },
-            );
+            let former_volumes = anonymous_names(&report);
+            let input =
+                StepInput { with: template, former_volumes, timeout, is_urgent, runs_pre_start };
+            self.work.start(key, step, input);
         }
         report
     }

@@ -1,9 +1,15 @@
-//! Notices that a user has removed a container that must not return (pure).
+//! What follows when a user removes a container with Docker's own commands (pure).
 //!
 //! An order to run creates the container if there is none. The leader withdraws that order when it learns of an exit, but
 //! `docker rm -f` may be over before the host has seen or reported one. So the host decides by its own last report: a
 //! container that has run for this order and is gone has ended. The report then says so, and that keeps it away in the next
 //! comparison too. An agent that starts reads its last reports from the store.
+//!
+//! A container with a restart policy returns, and nobody has agreed that it loses its data. So the reports keep the names of
+//! its anonymous volumes until it exists again. They end with the order to have a container, because `compose rm` removes a
+//! stopped one in the same way, and the next `up` gives that new volumes, as Docker Compose does.
+
+use std::collections::BTreeMap;
 
 use fleet_types::{Instance, Phase, Report, Restart, Wanted};
 
@@ -37,4 +43,24 @@ pub(super) fn removed_container(
         ..Report::default()
     };
     Some(Container { incarnation: instance.incarnation.clone(), report, ..Container::default() })
+}
+
+/// The report on an instance without a container. `last` is the last report on it.
+pub(super) fn report_without_container(instance: &Instance, last: Option<&Report>) -> Report {
+    // Each run of a job on a schedule has volumes of its own.
+    let is_created_again = instance.wanted.is_active() && instance.run.is_none();
+    match last {
+        Some(last) if is_created_again => Report {
+            keeps_data: last.keeps_data.clone(),
+            unwatched_volumes: anonymous_names(last),
+            ..Report::default()
+        },
+        _ => Report::default(),
+    }
+}
+
+/// The names of all anonymous volumes in a report, by their paths in the container.
+pub(super) fn anonymous_names(report: &Report) -> BTreeMap<String, String> {
+    let watched = report.anonymous.iter().map(|(path, volume)| (path.clone(), volume.name.clone()));
+    watched.chain(report.unwatched_volumes.clone()).collect()
 }

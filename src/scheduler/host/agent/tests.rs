@@ -8,7 +8,7 @@ use base::model::{Consistency, Feature, Index, Query, Unavailable};
 use base::time;
 use client::{Backend, Client, Request, Response};
 use engines::standby::Dataset;
-use fleet_types::{Assignment, Instance, Phase, Restart, Wanted};
+use fleet_types::{Assignment, Instance, Phase, Restart, Status, Wanted};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -56,6 +56,7 @@ async fn start(engine: &Engine, name: &str) -> (String, Option<Arc<Assignment>>)
         is_singleton: true,
         template,
         predecessor: None,
+        former_volumes: &[].into(),
         is_awaited: false,
         needed_volumes: &[].into(),
         luggage: None,
@@ -160,6 +161,38 @@ async fn a_removed_container_has_ended_unless_it_has_a_restart_policy_or_a_new_o
     ] {
         let found = run_agent(&engine, desired(order, restart, Some(&running)), async {}).await;
         assert_eq!(outcome(&found), expected, "{order} {restart:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_volumes_of_a_removed_container_are_reported_only_while_the_host_creates_it_again() {
+    let engine = Engine::new("h1", Duration::ZERO);
+    let mut status = Status::default();
+    let report = status.reports.entry("a".to_owned()).or_default();
+    report.order = 1;
+    report.started_at = "noon".to_owned();
+    report.anonymous.entry("/data".to_owned()).or_default().name = "v".to_owned();
+    let running = Statuses::from([("a".into(), Arc::new(status))]);
+
+    for (wanted, restart, expected) in [
+        (Wanted::Run, Restart::Always, Some("v")),
+        (Wanted::Prepare, Restart::Never, Some("v")),
+        (Wanted::Run, Restart::Never, None),
+        (Wanted::Stop, Restart::Always, None),
+        (Wanted::Keep, Restart::OnFailure, None),
+        (Wanted::Remove, Restart::Always, None),
+    ] {
+        // No creation succeeds without the store, so the second agent has only what the first has passed on.
+        let mut statuses = running.clone();
+        for _ in 0..2 {
+            let mut desired = desired(1, restart, Some(&statuses));
+            let all = Arc::make_mut(desired.assignments.as_mut().unwrap());
+            let assignment = Arc::make_mut(all.get_mut("a").unwrap().as_mut().unwrap());
+            assignment.instances.get_mut("a").unwrap().wanted = wanted;
+            statuses = run_agent(&engine, desired, async {}).await;
+        }
+        let volume = statuses["a"].reports["a"].unwatched_volumes.get("/data");
+        assert_eq!(volume.map(String::as_str), expected, "{wanted:?} {restart:?}");
     }
 }
 

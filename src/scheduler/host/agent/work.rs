@@ -94,6 +94,8 @@ struct Memory {
 pub(super) struct StepInput {
     /// For a creation or a start.
     pub with: Option<(Instance, Arc<Template>)>,
+    /// For a creation: see [`Creation::former_volumes`].
+    pub former_volumes: BTreeMap<String, String>,
     /// For a stop.
     pub timeout: Option<u32>,
     /// For a stop: whether no user has ordered it, and it can't wait for a `pre_stop` that hangs.
@@ -357,7 +359,7 @@ impl<R: Runtime> Work<R> {
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, input: StepInput) {
         let permits = self.permits(&key.project, &step, &input);
-        let StepInput { with, timeout, is_urgent, runs_pre_start } = input;
+        let StepInput { with, former_volumes, timeout, is_urgent, runs_pre_start } = input;
         let runtime = Arc::clone(&self.runtime);
         let names = key.clone();
         let (sender, superseded) = oneshot::channel();
@@ -391,6 +393,7 @@ impl<R: Runtime> Work<R> {
                         is_singleton: instance.spec.is_singleton,
                         template,
                         predecessor: predecessor.as_deref(),
+                        former_volumes: &former_volumes,
                         is_awaited: instance.rollout.predecessor.is_some(),
                         needed_volumes: &instance.needed_volumes,
                         luggage: instance.luggage.as_ref(),

@@ -76,6 +76,7 @@ impl Docker {
                 findings.inherited.extend(anonymous_volumes(predecessor));
             }
         }
+        Box::pin(inherit_former_volumes(&engine, creation, &mut findings.inherited)).await?;
         // In the pool, a replica finds its anonymous volumes by its number.
         if data.is_some_and(|data| standby::has_anonymous_part(data, template)) {
             findings.inherited.clear();
@@ -236,6 +237,30 @@ impl Docker {
             sleep(NETWORK_PAUSE).await;
         }
     }
+}
+
+/// Adds the anonymous volumes that a removed container has left, for the paths that have none yet.
+async fn inherit_former_volumes(
+    engine: &Engine,
+    creation: Creation<'_>,
+    inherited: &mut BTreeMap<String, String>,
+) -> Result {
+    for (target, name) in creation.former_volumes {
+        if inherited.contains_key(target) {
+            continue;
+        }
+
+        if ask(async { found(engine.client.inspect_volume(name).await) }).await?.is_some() {
+            inherited.insert(target.clone(), name.clone());
+        } else {
+            tracing::warn!(
+                instance = creation.instance,
+                path = target,
+                "a container starts with a new anonymous volume, because the old one was deleted"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// `bound` has the options of a volume whose data is in the pool.

@@ -45,6 +45,20 @@ pub(super) struct MountNotes {
     pub(super) has_pooled_anonymous: bool,
 }
 
+impl MountNotes {
+    /// The names of the anonymous volumes that the next container has to get, by target. Those in the pool find it by themselves.
+    fn own_volumes(&self, found: &ContainerInspectResponse) -> BTreeMap<String, String> {
+        if self.has_pooled_anonymous {
+            return BTreeMap::new();
+        }
+
+        let mut volumes = anonymous_volumes(found);
+        volumes.retain(|target, _| self.anonymous.contains(target));
+        volumes.extend(self.unmounted.clone());
+        volumes
+    }
+}
+
 /// A travelling file that the container may change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -147,6 +161,7 @@ impl Observed {
                 .anonymous
                 .first()
                 .map(|at| format!("has an anonymous volume at {at}")),
+            unwatched_volumes: notes.own_volumes(found),
             ..Report::default()
         };
         let container = Container {

@@ -304,6 +304,7 @@ mod tests {
             is_singleton,
             template: &template(),
             predecessor: None,
+            former_volumes: &[].into(),
         };
         let placeholders = Placeholders { node_name: "h2", ..Placeholders::default() };
         json!(build(creation, findings, &placeholders).unwrap())

@@ -69,7 +69,8 @@ fn is_needed(container: &ContainerInspectResponse, running: &[ContainerInspectRe
 
 fn describe(project: &str, found: &ContainerInspectResponse) -> Container {
     let mut report = Observed::new(found, time::wall_seconds()).container.report;
-    let target = anonymous_volumes(found).into_keys().next();
+    report.unwatched_volumes = anonymous_volumes(found);
+    let target = report.unwatched_volumes.keys().next();
     report.keeps_data = target.map(|at| format!("has an anonymous volume at {at}"));
     let (project, instance) = (project.to_owned(), observe::name(found).to_owned());
     Container { project, instance, report, ..Container::default() }

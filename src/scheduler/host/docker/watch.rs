@@ -219,6 +219,9 @@ impl Cache {
         let changed = changed.map(|file| format!("has changed {}", file.name));
         container.report.keeps_data = changed.or(container.report.keeps_data);
         container.report.anonymous = self.contents.of(&container.report.id);
+        if !container.report.anonymous.is_empty() {
+            container.report.unwatched_volumes.clear();
+        }
         container.report.role = self.roles.reported(&container.report);
         container.report.claims_primary = self.roles.claims_primary(&container.report);
         container.report.replaced_path =

@@ -87,6 +87,10 @@ pub struct Report {
     /// Its anonymous volumes by their paths in it, if nothing else is a reason for `keeps_data`. Older agents report none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub anonymous: BTreeMap<String, AnonymousVolume>,
+    /// The names of its anonymous volumes by their paths in it, if `anonymous` doesn't list them: it may have other data, or
+    /// it was removed and its host is about to create it again. Only the host reads this.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unwatched_volumes: BTreeMap<String, String>,
     /// A read-only path of the project that was replaced under its mount, so that it still has the old one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_path: Option<String>,
