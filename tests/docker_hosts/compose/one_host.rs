@@ -25,6 +25,12 @@ services:
     stop_signal: KILL
     post_start: [{command: [sh, -c, 'touch /hooked; until [ -e /go ]; do sleep 0.1; done']}]
 ";
+const RETURNING: &str = "
+x-db: &db {image: 'box:1', command: sleep 1000, stop_signal: KILL, restart: unless-stopped}
+services:
+  kept: {<<: *db, volumes: [/data]}
+  unwatched: {<<: *db, volumes: [/data, './settings:/settings']}
+";
 const BROKEN: &str = "
 services:
   sick:
@@ -58,6 +64,8 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
             .contains("sched/")
     );
 
+    removed_containers_return_with_their_volumes(host);
+
     let broken = Project::new(host, "broken", BROKEN);
     broken
         .fails("compose up -d --wait sick", &["broken-sick-1 on h1 is unhealthy", "| no database"]);
@@ -89,6 +97,20 @@ fn one_host_takes_over_from_docker_compose_and_reports_failures() {
     broken.shell("compose down; portolan status");
 
     super::outcome::all_clients_have_the_same_outcome(host);
+}
+
+fn removed_containers_return_with_their_volumes(host: &Host) {
+    let project = Project::new(host, "back", RETURNING);
+    project.write("settings", "a file that the container may change");
+    project.shell(
+        "compose up -d
+         for name in kept unwatched; do docker exec back-$name-1 touch /data/$name; done
+         docker rm -f back-kept-1 back-unwatched-1",
+    );
+
+    let list = "docker exec back-kept-1 ls /data && docker exec back-unwatched-1 ls /data";
+    assert_eq!(project.wait_for(list, seconds(60)).stdout, "kept\nunwatched");
+    project.shell("compose down -v");
 }
 
 fn take_over(host: &Host, notes: &Project<'_>) {
