@@ -261,6 +261,15 @@ pub trait Runtime: Send + Sync + 'static {
         self.remove(id, false)
     }
 
+    /// Removes a stopped container, and keeps the volumes of its luggage safe until [`Self::create`] gets that.
+    fn remove_for_move(
+        &self,
+        id: &str,
+        _luggage: &fleet_types::volumes::Luggage,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        self.remove(id, false)
+    }
+
     /// Keeps the content that [`Self::remove_stray`] could not keep at once, also before a restart of the agent.
     fn keep_left_behind(&self) -> impl Future<Output = std::convert::Infallible> + Send {
         std::future::pending()

@@ -73,6 +73,8 @@ fn leave_content_behind(host: &Host) {
 fn drain_anonymous_volumes(cache: &Project<'_>, h2: &Host) {
     cache.shell("compose up -d; compose exec -T cache touch /data/row");
     leave_content_behind(h2);
+    move_and_stop(cache, "cache", true);
+    cache.shell(&format!("{PRUNE}; compose start cache; compose exec -T cache ls /data/row"));
 
     cache.wait_for("compose exec -T saver ls /ready", seconds(30));
     let ways = [

@@ -2,7 +2,7 @@
 //!
 //! `docker volume prune` deletes a volume that no container has. A container that only holds it would not help, because
 //! `docker system prune` removes that first. But no prune deletes a volume with options. So the folder with the data
-//! goes to such a volume, `NAME.parked`, as it arrives, and comes back just before the next is created.
+//! goes to such a volume, `NAME.parked`, before the container is removed, and comes back just before the next is created.
 //!
 //! # Invariants
 //!

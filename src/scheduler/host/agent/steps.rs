@@ -1,5 +1,6 @@
 //! The next thing to do for one container (pure).
 
+use fleet_types::volumes::Luggage;
 use fleet_types::{Instance, Phase, Restart, Wanted};
 
 use crate::runtime::Container;
@@ -25,6 +26,8 @@ pub(super) enum Step {
     },
     /// Remove a container that no assignment has.
     RemoveStray(String),
+    /// Remove a container whose anonymous volumes wait for the next one.
+    RemoveForMove(String, Luggage),
 }
 
 impl Step {
@@ -85,7 +88,7 @@ pub(super) fn next_step(
     match instance.wanted {
         Wanted::Stop | Wanted::Keep | Wanted::Remove if is_spared => None,
         Wanted::Stop | Wanted::Keep if instance.options.vacates => {
-            containers.first().map(|container| remove(container, false))
+            containers.first().map(|container| vacate(instance, container))
         }
         Wanted::Keep | Wanted::Retire => None,
         Wanted::Pull => Some(Step::Pull),
@@ -171,6 +174,13 @@ pub(super) fn needs_pre_start(instance: &Instance, container: &Container) -> boo
     instance.options.runs_pre_start && is_ordered
 }
 
+fn vacate(instance: &Instance, container: &Container) -> Step {
+    match (remove(container, false), &instance.luggage) {
+        (Step::Remove { id, .. }, Some(luggage)) => Step::RemoveForMove(id, luggage.clone()),
+        (step, _) => step,
+    }
+}
+
 fn remove(container: &Container, with_volumes: bool) -> Step {
     let id = container.report.id.clone();
     if container.report.phase.is_alive() {
@@ -231,6 +241,21 @@ mod tests {
             container.report.anonymous.entry("/data".to_owned()).or_default().is_empty = is_empty;
             let step = next_step(instance, &[&container], Notes::default());
             assert_eq!(format!("{step:?}"), expected, "{text} {is_empty}");
+        }
+    }
+
+    #[test]
+    fn a_move_removes_a_container_with_its_luggage_after_it_has_stopped() {
+        let luggage = Luggage { transfer: 7, ..Luggage::default() };
+        let mut moving = Instance { wanted: Wanted::Stop, ..Instance::default() };
+        moving.options.vacates = true;
+        moving.luggage = Some(luggage.clone());
+        for (text, expected) in [
+            ("a:old:running", Step::Stop("a".to_owned())),
+            ("a:old:exited", Step::RemoveForMove("a".to_owned(), luggage)),
+        ] {
+            let step = next_step(Some(&moving), &[&container(text)], Notes::default());
+            assert_eq!(step, Some(expected));
         }
     }
 

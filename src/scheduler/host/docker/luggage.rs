@@ -10,7 +10,8 @@ use host_data::volumes::Parking;
 
 use super::engine::{Engine, Result, ask};
 use super::observe::anonymous_volumes;
-use crate::runtime::{Creation, RuntimeError};
+use super::runtime::Docker;
+use crate::runtime::{Creation, Runtime as _, RuntimeError};
 
 /// The names of volumes by their paths in a container.
 type Volumes = BTreeMap<String, String>;
@@ -26,6 +27,17 @@ pub(super) async fn park(names: Vec<&String>) -> Result {
         Box::pin(parking.park(name)).await.map_err(failed)?;
     }
     Ok(())
+}
+
+impl Docker {
+    /// Removes a stopped container after its volumes are safe from prunes.
+    pub(super) async fn park_and_remove(&self, id: &str, volumes: &Volumes) -> Result {
+        park(volumes.values().collect()).await?;
+        self.remove(id, false).await?;
+
+        // The Engine can now remove the volumes themselves, which have no folder any more.
+        park(volumes.values().collect()).await
+    }
 }
 
 /// Runs `create` when the luggage among the `inherited` volumes of the new container is back. Fails if the host lacks one of

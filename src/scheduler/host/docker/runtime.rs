@@ -17,6 +17,7 @@ use engines::{found, images};
 use fleet_types::images::KeptImages;
 use fleet_types::limits::HOOK_MAX;
 use fleet_types::template::{Credentials, Template};
+use fleet_types::volumes::Luggage;
 use fleet_types::{Sample, labels};
 use futures::StreamExt as _;
 use host_data::files::FileKeeper;
@@ -503,6 +504,10 @@ impl Runtime for Docker {
 
     async fn remove_stray(&self, id: &str) -> Result {
         Box::pin(self.remove_and_keep_content(id)).await
+    }
+
+    async fn remove_for_move(&self, id: &str, luggage: &Luggage) -> Result {
+        Box::pin(self.park_and_remove(id, &luggage.volumes)).await
     }
 
     async fn keep_left_behind(&self) -> std::convert::Infallible {

@@ -11,7 +11,7 @@
 //!   [spares content](crate::OrderOptions::spares_content), and the planner takes it back if there is some.
 //! - **A failover can miss the last writes**, because a lost host can't be asked. If it returns, it keeps them as a volume
 //!   that was [left behind](left_behind_name).
-//! - **No prune deletes a volume that has arrived in a move.** Its new host [parks](parked_name) it until a container gets it.
+//! - **No prune deletes the volumes of a replica that a move has left without a container.** Its host [parks](parked_name) them.
 
 use std::collections::BTreeMap;
 
@@ -104,11 +104,12 @@ impl State {
     /// Whether a replica has data besides its named volumes and the paths of the home host, or may have some.
     pub fn has_own_data(&self, project: &str, host: &str, container: &str) -> bool {
         let assignment = self.assignments.get(project).and_then(|all| all.get(host));
-        let Some(instance) = assignment.and_then(|own| own.instances.get(container)) else {
+        let Some(instance) = assignment.and_then(|assignment| assignment.instances.get(container))
+        else {
             return false;
         };
         let service =
-            self.projects.get(project).and_then(|own| own.services.get(&instance.service));
+            self.projects.get(project).and_then(|record| record.services.get(&instance.service));
         let Some(service) = service.filter(|service| service.placement.stays.is_some()) else {
             return false;
         };
