@@ -329,7 +329,7 @@ fn host_of<'s>(
     service: &str,
 ) -> Option<&'s str> {
     let record = project.services.get(service)?;
-    if let Some(volume) = record.placement.volumes.iter().find_map(|own| state.volumes.get(own)) {
+    if let Some(volume) = record.placement.volumes.iter().find_map(|name| state.volumes.get(name)) {
         return Some(&volume.host);
     }
 

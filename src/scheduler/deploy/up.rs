@@ -139,7 +139,8 @@ impl<'a> Up<'a> {
         self.apply_options(&mut deployment);
         rescale_kept(snapshot, &mut deployment, notify);
         // An earlier server would drop the key, and a later leader would then spread the service.
-        let has_peers_key = deployment.services.values().any(|own| own.service.has_no_peers);
+        let has_peers_key =
+            deployment.services.values().any(|definition| definition.service.has_no_peers);
         if has_peers_key && !snapshot.hosts.knows_standby {
             return Err(DeployError::PeersUnknown.into());
         }

@@ -255,7 +255,8 @@ impl<'a> Outage<'a> {
 
     /// The advice for a service with `x-per-replica`.
     fn for_replicas(&self) -> Vec<Remedy> {
-        let (project, service) = (self.project.1, self.service.1);
+        let project = self.project.1;
+        let service = self.service.1;
         let is_tied = needs_home(service)
             || local_volumes(project, service).next().is_some()
             || self.group().len() > 1;

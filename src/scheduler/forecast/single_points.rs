@@ -204,7 +204,8 @@ fn is_pinned(outage: Outage<'_>) -> bool {
     let mut volumes = local_volumes(project.1, service.1);
     outage.follows_standby()
         || needs_home(service.1) && project.1.home == host
-        || volumes.any(|(name, _)| state.volumes.get(name).is_some_and(|own| own.host == host))
+        || volumes
+            .any(|(name, _)| state.volumes.get(name).is_some_and(|record| record.host == host))
 }
 
 /// `after` has the replicas at the end of the dry run without the host, if there was one.

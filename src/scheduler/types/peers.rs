@@ -267,7 +267,8 @@ fn has_role(name: &str) -> bool {
 fn names_version(name: &str, image: &Reference) -> bool {
     let digits: String = name.chars().filter(char::is_ascii_digit).collect();
     let tag = image.tag.as_deref().unwrap_or_default();
-    let mut numbers = tag.split(|sign: char| !sign.is_ascii_digit()).filter(|own| !own.is_empty());
+    let mut numbers =
+        tag.split(|sign: char| !sign.is_ascii_digit()).filter(|digits| !digits.is_empty());
     let Some(major) = numbers.next() else { return false };
     digits.strip_prefix(major).is_some_and(|rest| rest.is_empty() || Some(rest) == numbers.next())
 }

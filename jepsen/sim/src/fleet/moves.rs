@@ -59,7 +59,8 @@ impl Mover {
     }
 
     async fn begin(&self, name: &str, to: &str) -> Result<Option<u64>, AdminError> {
-        let (volumes, host) = ([name.to_owned()].into(), Some(to.to_owned()));
+        let volumes = [name.to_owned()].into();
+        let host = Some(to.to_owned());
         let intent = Intent { kind: Kind::Move, volumes, host, replaces: false };
         let answer = self.admin.change_volumes(&VolumeChange::Begin(intent)).await;
         tracing::info!(name, to, ?answer, "asking for a move");

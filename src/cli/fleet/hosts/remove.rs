@@ -264,7 +264,7 @@ fn explain_project(
 ) -> Result<bool> {
     let mut services = BTreeSet::new();
     let mut has_data = false;
-    let is_unwatched = fleet.hosts.get(host).is_none_or(|own| own.host.is_unwatched());
+    let is_unwatched = fleet.hosts.get(host).is_none_or(|view| view.host.is_unwatched());
     let standby = fleet.standbys.get(&view.name);
     let moved = standby.filter(|record| !record.parts.is_empty() && record.active.name != host);
     for container in view.containers.iter().filter(|container| container.host == host) {

@@ -41,7 +41,8 @@ impl Admin {
         }
 
         let blobs = Blobs::among(records.iter().map(|(key, own)| (key.clone(), own.value.clone())));
-        let (name, earlier) = (project.to_owned(), before.clone());
+        let name = project.to_owned();
+        let earlier = before.clone();
         let work = move || review(state, &name, &earlier, &sites, &blobs);
         let work = tokio::task::spawn_blocking(work).await;
         let Review { new, known } = work.map_err(|error| AdminError::Refused(error.to_string()))?;

@@ -67,7 +67,8 @@ fn has_files(data: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<bool> 
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(data.join(&folder))? {
             let entry = entry?;
-            let (path, kind) = (folder.join(entry.file_name()), entry.file_type()?);
+            let path = folder.join(entry.file_name());
+            let kind = entry.file_type()?;
             count += 1;
             if count > ENTRIES_MAX {
                 return Ok(true);

@@ -96,7 +96,8 @@ impl Volume {
 
     /// Gives `other` this folder, and keeps none. Fails if that has data. Returns when this is on the disk.
     pub(super) async fn give_folder(&self, other: &Self) -> Result {
-        let (own, other) = (self.path.clone(), other.path.clone());
+        let own = self.path.clone();
+        let other = other.path.clone();
         on_thread(move || {
             std::fs::rename(&own, &other).map_err(|error| {
                 VolumeError(format!(

@@ -88,7 +88,8 @@ impl Contents {
         let Some(root) = engine.folders.first() else { return };
         let Some(volumes) = own_volumes(found, observed) else { return };
 
-        let (mounts, report) = (found.mounts.iter().flatten(), &observed.container.report);
+        let mounts = found.mounts.iter().flatten();
+        let report = &observed.container.report;
         let mounted = Mounted {
             volumes,
             targets: mounts

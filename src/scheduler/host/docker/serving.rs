@@ -251,7 +251,8 @@ impl Docker {
     /// Tells the balancer the state of all copies. The cache must have all containers.
     pub(super) fn announce(&self, cache: &Cache) {
         let Some(overlay) = &self.options.overlay else { return };
-        let proxied = cache.containers.values().filter_map(|own| cache.serving.proxied(own));
+        let proxied =
+            cache.containers.values().filter_map(|observed| cache.serving.proxied(observed));
         overlay.set_proxied(&proxied.collect::<Vec<_>>());
         overlay.set_roles(cache.roles.all());
         overlay.set_bindings(

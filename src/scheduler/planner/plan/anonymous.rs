@@ -102,7 +102,8 @@ fn take_back(
     placed: &Placed<'_>,
     draft: &mut Draft<'_>,
 ) {
-    let (instance, why) = (placed.instance, Cause::AnonymousContent);
+    let instance = placed.instance;
+    let why = Cause::AnonymousContent;
     draft.log(Action::Stay, &instance.service, (placed.name, placed.host), &why);
     if let Some(successor) = view.successor(placed) {
         remove(view, successor, &why, draft);

@@ -107,7 +107,8 @@ fn describe<'s, 'a: 's>(
 ) -> Vec<MovedReplica> {
     let mut replicas = Vec::new();
     for copy in copies.filter(|copy| copy.host == host && copy.instance.run.is_none()) {
-        let (instance, volumes) = (copy.instance, movable_volumes(view, copy));
+        let instance = copy.instance;
+        let volumes = movable_volumes(view, copy);
         let service = view.project.services.get(&instance.service);
         let has_data = service.is_some_and(|service| view.own_data(service, copy).is_some());
         if instance.wanted == Wanted::Pull || has_data && volumes.is_empty() {

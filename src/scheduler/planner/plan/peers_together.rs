@@ -32,7 +32,8 @@ pub(super) fn report<'a>(view: &PlanningView<'a>, loads: &mut Loads<'a>, draft: 
 
     let groups = groups(view);
     for crowd in sets {
-        let (first, host) = (crowd.set.members[0], crowd.host);
+        let first = crowd.set.members[0];
+        let host = crowd.host;
         let services = peers::listed(&crowd.members_on(host));
         let warning = PeersTogether { services, host, remedy: crowd.remedy(&groups, loads) };
         draft.plan.progress.peers_together.insert(first.to_owned(), warning.to_string());

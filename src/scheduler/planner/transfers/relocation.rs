@@ -207,7 +207,8 @@ fn add_replicas(
                 continue;
             }
 
-            let (volumes, to) = (BTreeSet::from([container.clone()]), Some(project.home.clone()));
+            let volumes = BTreeSet::from([container.clone()]);
+            let to = Some(project.home.clone());
             let intent = Intent { kind: Kind::Move, volumes, host: to, replaces: false };
             let (_, transfer) = apply(state, &VolumeChange::Try(intent.clone()), (0, 0))?;
             let replicas = transfer.into_iter().flat_map(|transfer| transfer.replicas);

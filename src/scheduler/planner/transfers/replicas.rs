@@ -72,7 +72,7 @@ fn rests_with_content(state: &State, transfer: &Transfer, replica: &MovedReplica
     let MovedReplica { project, container, volumes, .. } = replica;
     let host = transfer.from.as_deref().unwrap_or_default();
     let assignment = state.assignments.get(project).and_then(|all| all.get(host));
-    let instance = assignment.and_then(|own| own.instances.get(container));
+    let instance = assignment.and_then(|assignment| assignment.instances.get(container));
     instance.is_some_and(|instance| instance.wanted != Wanted::Run)
         && !volumes.is_empty()
         && state.has_own_data(project, host, container)
