@@ -162,8 +162,8 @@ fn present_definition(found: &Volume, wanted: &NamedVolume, kind: Kind) -> Named
 
     present.options = present_entries(&found.options, &wanted.options);
     if plugin(&found.driver) != plugin(&wanted.driver) {
-        present.driver =
-            if found.driver == "local" { "" } else { plugin(&found.driver) }.to_owned();
+        let driver = if found.driver == "local" { "" } else { plugin(&found.driver) };
+        driver.clone_into(&mut present.driver);
     }
     present
 }

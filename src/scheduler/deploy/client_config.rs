@@ -104,7 +104,7 @@ pub(crate) async fn find<T>(
             Ok(None) => {}
             Ok(value) => return ClientSetting { value, warnings },
             Err(error) => {
-                warnings.push(format!("can't read {subject} from {}: {error}", file.display()))
+                warnings.push(format!("can't read {subject} from {}: {error}", file.display()));
             }
         }
     }

@@ -128,7 +128,8 @@ mod tests {
     fn followers_stop_and_come_back_in_their_deployed_version() {
         let (deployment, followers) = renew_vpn(true, false);
         assert_eq!(followers, ["app", "side", "web"]);
-        assert_eq!(Vec::from_iter(deployment.services.keys()), ["app", "side", "vpn", "web"]);
+        let names: Vec<_> = deployment.services.keys().collect();
+        assert_eq!(names, ["app", "side", "vpn", "web"]);
         assert_eq!(Vec::from_iter(deployment.keep), ["app", "web"]);
         assert!(deployment.create_only.is_empty());
     }

@@ -421,7 +421,7 @@ impl<R: Runtime> Work<R> {
                 (Step::Remove { id, with_volumes }, _) => runtime.remove(id, *with_volumes).await?,
                 (Step::RemoveStray(id), _) => runtime.remove_stray(id).await?,
                 (Step::RemoveForMove(id, luggage), _) => {
-                    runtime.remove_for_move(id, luggage).await?
+                    runtime.remove_for_move(id, luggage).await?;
                 }
                 (Step::Pull | Step::Wait, _)
                 | (Step::Create { .. } | Step::Start(_) | Step::Revive(_), None) => {}
