@@ -96,6 +96,7 @@ pub fn review(
         known.services.insert(name);
     }
     new.remedies = remedies.iter().map(Remedy::to_string).collect();
+    new.has_earlier = !known.services.is_disjoint(&before.services);
 
     for site in sites.iter().filter(|site| !before.sites.contains(&site.name)) {
         new.hosts.entry(site.host.clone()).or_default().push(site.name.clone());

@@ -78,6 +78,8 @@ pub struct Risks {
     pub hosts: BTreeMap<String, Vec<String>>,
     /// The lines of a Compose file and the commands that prevent it.
     pub remedies: Vec<String>,
+    /// Whether a service that an earlier `up` has named is still at risk. The line must not read as if that were solved.
+    pub has_earlier: bool,
 }
 
 /// The record of the [`Risks`] that `up` has named, so that it doesn't repeat them. It ends with its project.
@@ -115,7 +117,10 @@ impl Risks {
             format!(" Prevented by: {}.", self.remedies.join("; and by: "))
         };
         let losses = parts.join("; the loss ");
-        Some(format!("The loss {losses}{more}.{advice} See \"portolan status --what-if\"."))
+        let earlier = if self.has_earlier { " Risks that were named earlier remain." } else { "" };
+        Some(format!(
+            "The loss {losses}{more}.{advice}{earlier} See \"portolan status --what-if\"."
+        ))
     }
 }
 

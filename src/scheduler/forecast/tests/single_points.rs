@@ -52,6 +52,19 @@ fn a_risk_is_named_once_and_again_after_it_was_gone() {
 }
 
 #[test]
+fn the_line_for_a_new_risk_says_whether_an_earlier_one_remains() {
+    for (db, remains) in [(with_volume("db"), true), (json!({"version": 2}), false)] {
+        let known = &mut KnownRisks::default();
+        let mut fleet = fleet(3, &json!({"db": with_volume("db")}));
+        told(&fleet, known);
+        up(&mut fleet, &json!({"db": db, "files": with_volume("files")}));
+
+        let line = review(fleet.state.clone(), "p", known, &[], &blobs(&fleet)).new.line().unwrap();
+        assert_eq!(line.contains("named earlier remain"), remains, "{line}");
+    }
+}
+
+#[test]
 fn a_cluster_of_one_host_hears_of_it_when_it_has_grown() {
     let (services, known) = (json!({"db": with_volume("db")}), &mut KnownRisks::default());
     assert_eq!(told(&fleet(1, &services), known), "");
