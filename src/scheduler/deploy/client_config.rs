@@ -15,13 +15,15 @@ use tokio::io::AsyncReadExt as _;
 use crate::images::Keychain;
 
 /// Maximum size of a file, in bytes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Why a file can't be used. The text never quotes a value, because the file has passwords.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfigError {
     #[error(transparent)]
     Unreadable(#[from] std::io::Error),
+    #[error("it is larger than {FILE_BYTES_MAX} bytes")]
+    TooLarge,
     #[error("{0}")]
     Encoding(String),
     /// Errors of syntax quote nothing.
@@ -55,7 +57,9 @@ impl ClientConfig {
             opened => opened?,
         };
         let mut bytes = Vec::new();
-        file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).await?;
+        if file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).await? > FILE_BYTES_MAX {
+            return Err(ConfigError::TooLarge);
+        }
         Self::parse(&bytes)
     }
 
@@ -194,6 +198,7 @@ mod tests {
                 "unexpected JSON: trailing comma at line 1 column 20",
             ),
             (br#"{"detachKeys": ["x"]}"#, "`detachKeys` is not a string"),
+            (&vec![b' '; FILE_BYTES_MAX + 1], "it is larger than 1048576 bytes"),
             (br#""hunter2""#, "it has no JSON object"),
             (
                 b"{\"detachKeys\": \"\xe9\"}",
