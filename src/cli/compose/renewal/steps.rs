@@ -264,7 +264,7 @@ fn check_no_own_data(view: &ProjectView, services: &BTreeSet<String>, outcome: &
 
 /// Why a replica has data besides its named volumes. The run of a job passes none on.
 fn own_data<'a>(instance: &Instance, report: &'a Report) -> Option<&'a str> {
-    if instance.luggage.as_ref().is_some_and(|luggage| !luggage.volumes.is_empty()) {
+    if instance.has_luggage() {
         return Some("has anonymous volumes from a move");
     }
     if instance.run.is_some() || report.has_only_empty_volumes() {
