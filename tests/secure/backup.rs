@@ -1,10 +1,15 @@
-//! Backups through the admin socket and through the open port.
+//! Backups through the admin socket and through the open port, and those that the cluster makes by itself.
 
+use std::path::Path;
+use std::time::Duration;
+
+use portolan::lifecycle::Tasks;
 use zookeeper_proto::{Client, CreateMode};
 
 use super::fleet::Member;
+use super::{Alerts, start_webhook};
 use crate::etcd::harness::{ETCD_PORT, Endpoint};
-use crate::harness::is_consul;
+use crate::harness::{has_programs, is_consul, until};
 use crate::zookeeper::ensemble::{ZOOKEEPER_PORT, address_of, wait_for_port};
 
 #[tokio::test]
@@ -66,4 +71,61 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     assert_eq!(etcd.connect().await.get("shape").await.unwrap().value, "round");
     assert_eq!(tree().await.get("/size").await.unwrap().0, "large");
     let _newcomer = Member::join("newcomer", &new.line().await, &[]).await;
+}
+
+/// The unit tests of the fingerprint show that each of these changes is enough.
+#[tokio::test]
+async fn changed_records_are_backed_up_by_themselves_and_come_back() {
+    if is_consul() || !has_programs(&["restic"]) {
+        return;
+    }
+    let tasks = Tasks::new();
+    let webhook = start_webhook(Alerts::default(), &tasks).await;
+    let folder = tempfile::tempdir().unwrap();
+    let [target, password_file] =
+        ["target", "password"].map(|name| folder.path().join(name).display().to_string());
+
+    let mut server = Member::create("s1").await;
+    let text = server.run(&["backup", "target", "set", &target]).await;
+    let password = text.lines().find_map(|line| line.strip_prefix("Password: "));
+    std::fs::write(&password_file, password.unwrap()).unwrap();
+    server.run(&["backup", "now"]).await;
+
+    let changes = [
+        ("secret set -p shop --generate KEY", "secret ls -p shop", "KEY"),
+        ("ingress set --email ann@example.test", "ingress set", "ann@example.test"),
+        ("network create office --subnet 10.5.0.0/16", "network ls", "office"),
+        ("acl policy create --name auditors", "acl policy ls", "auditors"),
+        (&format!("alert add --name pager {webhook}"), "alert ls", "pager"),
+    ];
+    for (change, ..) in changes {
+        server.run(&words(change)).await;
+    }
+
+    let snapshots = folder.path().join("target/cluster/snapshots");
+    let before = count_snapshots(&snapshots);
+    let has_another = || std::future::ready((count_snapshots(&snapshots) > before).then_some(()));
+    until("the cluster is backed up", Duration::from_mins(3), has_another).await;
+    server.agent.kill().await;
+
+    let create = ["create", "-restore", &target, "-password-file", &password_file];
+    let rebuilt = Member::prepare("s2", &create, &[]).await.started();
+    rebuilt.wait_for(&["node", "ls"], "certified").await;
+    let config = format!("-config-dir={}", rebuilt.config.path().display());
+    let socket = format!("-http-addr=unix://{}", rebuilt.socket().display());
+    rebuilt.run(&[&["cluster"][..], &create, &[&config, &socket]].concat()).await;
+    for (_, listing, name) in changes {
+        let text = rebuilt.run(&words(listing)).await;
+        assert!(text.contains(name), "{listing}: {text}");
+    }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// restic names a complete file by its hash.
+fn count_snapshots(folder: &Path) -> usize {
+    let files = std::fs::read_dir(folder).unwrap().flatten();
+    files.filter(|file| file.file_name().len() == 64).count()
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use base::lifecycle::Shutdown;
 use base::time;
-use client::Raw;
+use client::{Client, Collection, Raw};
 use engines::backups::{Repository, Result, Work, failure};
 use fleet_types::State;
-use fleet_types::backups::{ATTEMPTS, Attempts, Job, SETTINGS, Task, jobs, saving_host, together};
+use fleet_types::backups::{
+    ATTEMPTS, Attempts, Fingerprint, Job, SETTINGS, Task, jobs, saving_host, together,
+};
 use fleet_types::volumes::Kind;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{self, BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -20,6 +22,8 @@ use crate::store;
 
 /// The time between two looks at the jobs.
 const TICK: Duration = Duration::from_secs(1);
+/// The pause between two reads of all records. The store has to scan them for each.
+const FINGERPRINT_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of batches that run at the same time.
 const RUNNING_MAX: usize = 8;
 /// Maximum length of a stored failure, in characters.
@@ -64,6 +68,11 @@ impl Backups {
         let (mut running, mut busy, mut ticks) =
             (FuturesUnordered::new(), BTreeMap::<String, Batch>::new(), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        // Without the first fingerprint, the cluster would look changed to every new leader.
+        let mut fingerprints = fingerprints(&self.admin.client);
+        state.backups.fingerprint = fingerprints.next().await.unwrap_or_default();
+
         loop {
             tokio::select! {
                 changes = watcher.next() => {
@@ -75,6 +84,7 @@ impl Backups {
                         continue;
                     }
                 }
+                Some(text) = fingerprints.next() => state.backups.fingerprint = text,
                 Some(name) = running.next() => drop(busy.remove(&name)),
                 _ = ticks.tick() => {}
             }
@@ -178,6 +188,22 @@ impl Backups {
             }
         }
     }
+}
+
+/// Follows the records of all kinds, not only the scheduler's. Yields their fingerprint at once, and then after changes.
+fn fingerprints(client: &Client) -> BoxStream<'static, String> {
+    let start =
+        (Collection::<Raw>::new(client, "").watch(), Fingerprint::default(), Duration::ZERO);
+    let texts = stream::unfold(start, |(mut watcher, mut fingerprint, pause)| async move {
+        sleep(pause).await;
+        for change in watcher.next().await {
+            let stored = watcher.records().get(&change.name);
+            let lasting = stored.filter(|stored| stored.lease().is_none());
+            fingerprint.apply(&change.name, lasting.map(|stored| &stored.value));
+        }
+        Some((fingerprint.text(), (watcher, fingerprint, FINGERPRINT_PAUSE)))
+    });
+    texts.boxed()
 }
 
 /// The jobs to attend to now, each with its batch. That of a job which is gone is empty. `busy` has those under way.

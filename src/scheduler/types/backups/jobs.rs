@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::copies::{copies_to_save, copy_to_restore};
 use super::records::{Attempts, Machine, Method, Place, Test};
@@ -11,6 +10,8 @@ use crate::state::State;
 const DAY: u64 = 24 * 3600;
 /// How long a new job waits, and one whose basis has changed. A new database has its files by then.
 const SETTLING: u64 = 60;
+/// The shortest pause between two backups of the cluster. With the time to notice a change and to save it, that makes a minute.
+const CLUSTER_PAUSE: u64 = 40;
 const WEEK: u64 = 7 * DAY;
 /// The longest pause after a failed backup, and after one that stops its service.
 const RETRY_MAX: u64 = 300;
@@ -82,7 +83,9 @@ impl Job {
         let (last, pause) = if attempts.requested > attempts.answered {
             return true;
         } else if attempts.basis != self.basis {
-            (attempts.ended.max(attempts.since), self.every.min(SETTLING))
+            let has_saved_cluster = self.task == Task::Cluster && attempts.ended > 0;
+            let pause = if has_saved_cluster { CLUSTER_PAUSE } else { SETTLING };
+            (attempts.ended.max(attempts.since), self.every.min(pause))
         } else if attempts.failure.is_some() {
             (attempts.ended, self.retry)
         } else {
@@ -157,7 +160,8 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
     let of_host = add_service_jobs(state, &mut jobs);
     let seldom = |task, worker, every| Job::new(task, worker, every, String::new());
     if state.backups.settings.target.is_some() {
-        jobs.insert("cluster".to_owned(), Job::new(Task::Cluster, None, DAY, fingerprint(state)));
+        let basis = state.backups.fingerprint.clone();
+        jobs.insert("cluster".to_owned(), Job::new(Task::Cluster, None, DAY, basis));
         jobs.insert("prune/cluster".to_owned(), seldom(Task::Prune(None), None, DAY));
         jobs.insert("check/cluster".to_owned(), seldom(Task::Check(None), None, WEEK));
     }
@@ -249,22 +253,6 @@ pub fn together(
     all
 }
 
-/// Changes with the projects, the hosts and the places of data. Another release may compute another one, which costs one backup.
-fn fingerprint(state: &State) -> String {
-    let mut hasher = DefaultHasher::new();
-    state.backups.settings.target.as_ref().map(|target| &target.url).hash(&mut hasher);
-    state.projects.iter().for_each(|(name, project)| (name, project.revision).hash(&mut hasher));
-    state.hosts.values().for_each(|host| host.id.hash(&mut hasher));
-    state.settings.iter().for_each(|(name, settings)| (name, &settings.labels).hash(&mut hasher));
-    state.volumes.iter().for_each(|(name, volume)| (name, &volume.id).hash(&mut hasher));
-    state
-        .backups
-        .services
-        .iter()
-        .for_each(|(name, service)| (name, service.places.len()).hash(&mut hasher));
-    format!("{:x}", hasher.finish())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -278,7 +266,7 @@ mod tests {
         for (attempts, expected) in [
             (Attempts { requested: 1, ..done.clone() }, 10_000),
             (Attempts { failure: Some(String::new()), ..done.clone() }, 10_310),
-            (Attempts { basis: "b".into(), ..done.clone() }, 10_070),
+            (Attempts { basis: "b".into(), ..done.clone() }, 10_050),
             (Attempts { succeeded: Some(99_000), ..done.clone() }, 10_000),
             (done.clone(), 13_600),
             (new, 10_060),

@@ -19,6 +19,8 @@
 //! takes the services of its project with a shorter one along. A `command` runs just before their common moment. Unneeded data is
 //! deleted daily. The sizes that `status` shows for volumes without a backup may be six hours old.
 //!
+//! The cluster is backed up daily, and within a minute after the [`Fingerprint`] of its records has changed.
+//!
 //! # The pause
 //!
 //! The host makes sure that the target answers before it pauses anything. During the pause, Docker refuses `exec` and health
@@ -38,6 +40,7 @@
 
 mod commands;
 mod copies;
+mod fingerprint;
 mod history;
 mod jobs;
 mod records;
@@ -47,6 +50,7 @@ mod saved;
 
 pub use commands::{BackupCommand, Handover, Recovered, ServiceBackup};
 pub use copies::{DataCopy, NoCopy, copies_to_save, copy_to_restore};
+pub use fingerprint::Fingerprint;
 pub use history::{History, Lineage};
 pub use jobs::{Job, Task, data_host, host_of, jobs, saving_host, together};
 pub use records::{

@@ -317,6 +317,8 @@ pub struct Records {
     pub repositories: BTreeMap<String, RepositoryRecord>,
     /// See [`ATTEMPTS`].
     pub attempts: BTreeMap<String, Attempts>,
+    /// The text of the [`Fingerprint`](super::Fingerprint). It is no record, and only the leader's loop for backups knows it.
+    pub fingerprint: String,
 }
 
 impl Records {
