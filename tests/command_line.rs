@@ -61,7 +61,7 @@ async fn listings_print_json() {
         "services register --name web --port 80 --tag v1",
         "session create --name keeper --no-checks",
         "network create shop --subnet 10.5.0.0/16",
-        "context add prod ssh://admin@server.invalid",
+        "context add prod unix:///nowhere/admin.sock",
     ] {
         session.succeed(line).await;
     }
@@ -87,7 +87,7 @@ async fn listings_print_json() {
         ("operator raft list-peers", "/0/Leader", json!(true)),
         ("keyring --list", "/0/NumNodes", json!(1)),
         ("network list", "", json!([{"Network": "shop", "Subnet": "10.5.0.0/16"}])),
-        ("context list", "/1/Addresses", json!(["ssh://admin@server.invalid"])),
+        ("context list", "/1/Addresses", json!(["unix:///nowhere/admin.sock"])),
         ("node list", "/0/Status", json!("alive")),
         ("status", "/Datacenter", json!("dc1")),
         ("acl templated-policy ls", "/builtin~1dns/TemplateName", json!("builtin/dns")),

@@ -29,6 +29,8 @@ mod compose_help;
 #[cfg(test)]
 mod containers;
 #[cfg(test)]
+mod contexts;
+#[cfg(test)]
 mod crash;
 #[cfg(test)]
 mod datacenters;

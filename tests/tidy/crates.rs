@@ -344,6 +344,7 @@ pub(super) const CRATES: &[Crate] = &[
             "access",
             "base",
             "client",
+            "compose",
             "config",
             "deploy",
             "engines",

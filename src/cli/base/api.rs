@@ -102,7 +102,7 @@ pub struct Api {
 #[error("{text}")]
 pub(super) struct ConnectionError {
     text: String,
-    /// `None` unless the connection was refused or had no route.
+    /// `None` unless the connection was refused or had no route, or ssh has failed.
     pub(super) cause: Option<Cause>,
 }
 
@@ -198,9 +198,9 @@ impl Api {
         }
     }
 
-    /// Whether this is a client of the several servers of a context.
-    pub fn has_several_servers(&self) -> bool {
-        self.failover.is_some()
+    /// Whether this is a client of the several servers of a context, or of one behind ssh.
+    pub fn has_remote_servers(&self) -> bool {
+        self.failover.is_some() || self.tunnel.is_some()
     }
 
     /// The addresses of the context that refuse this machine, each with the reason.
@@ -323,7 +323,7 @@ impl Api {
         error: &reqwest::Error,
     ) -> ConnectionError {
         if let Some(tunnel) = &self.tunnel {
-            return ConnectionError { text: tunnel.failure(), cause: None };
+            return ConnectionError { text: tunnel.failure(), cause: Some(Cause::NoServer) };
         }
         let mut sources = std::iter::successors(error.source(), |source| (*source).source());
         let is_of_system = sources.any(|source| {

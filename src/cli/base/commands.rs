@@ -12,6 +12,7 @@ use clap::{ArgMatches, Subcommand};
 use super::answer::plain_error;
 use super::console::{Console, DONE, FAILED};
 use super::flags::{NoPair, Translation, help_of, translate};
+use super::folder::{Line, context_for};
 use super::hints::Cause;
 use super::listing::UnknownFormat;
 use super::spellings::with_spellings;
@@ -98,7 +99,15 @@ impl Commands {
 
     /// Runs the command that `words` name, with flags in Go's form. Returns its exit code.
     pub fn run(self, program: &str, words: &[String], console: &mut Console<'_>) -> Result<u8> {
-        let matches = match self.parse(program, words) {
+        let mut root = self.root_for(program, words);
+        let mut parsed = parse(&mut root, words, None);
+        if let Ok(matches) = &parsed
+            && let Some(context) = context_for(&Line::new(&root, matches), console)?
+        {
+            parsed = parse(&mut root, words, Some(&context));
+        }
+
+        let matches = match parsed {
             Ok(matches) => matches,
             Err(NotRun::Help(text)) => return console.print(text).map(|()| DONE),
             Err(NotRun::Wrong(text, code)) => return console.print_error(text).map(|()| code),
@@ -110,16 +119,11 @@ impl Commands {
 
     /// Parses a command line with flags in Go's form, without running it.
     pub fn parse(self, program: &str, words: &[String]) -> Result<ArgMatches, NotRun> {
-        let mut root = self.root_of_one(program, words).unwrap_or_else(|| self.root(program));
-        let ready = match translate(&root, words) {
-            Translation::Ready(ready) => ready,
-            Translation::Help(text) => return Err(NotRun::Help(text)),
-            Translation::Wrong(text, code) => return Err(NotRun::Wrong(text, code)),
-        };
-        root.try_get_matches_from_mut(&ready).map_err(|error| {
-            let help = help_of(find_command(&root, words));
-            NotRun::Wrong(format!("{}\n{help}", parse_error(&error)), FAILED)
-        })
+        parse(&mut self.root_for(program, words), words, None)
+    }
+
+    fn root_for(self, program: &str, words: &[String]) -> clap::Command {
+        self.root_of_one(program, words).unwrap_or_else(|| self.root(program))
     }
 
     /// How many of the first arguments name the command: 2 for `kv get a`.
@@ -134,6 +138,32 @@ impl Commands {
         }
         words.len()
     }
+}
+
+/// Parses a command line, as if it had this `context` as a flag.
+fn parse(
+    root: &mut clap::Command,
+    words: &[String],
+    context: Option<&str>,
+) -> Result<ArgMatches, NotRun> {
+    let mut ready = match translate(root, words) {
+        Translation::Ready(ready) => ready,
+        Translation::Help(text) => return Err(NotRun::Help(text)),
+        Translation::Wrong(text, code) => return Err(NotRun::Wrong(text, code)),
+    };
+
+    if let Some(context) = context {
+        let arguments = ready.split_off(ready.iter().take_while(|word| *word != "--").count());
+        // An empty address names no agent, but clap would refuse it beside a context.
+        ready.retain(|flag| flag != "--http-addr=");
+        ready.push(format!("--context={context}"));
+        ready.extend(arguments);
+    }
+
+    root.try_get_matches_from_mut(&ready).map_err(|error| {
+        let help = help_of(find_command(root, words));
+        NotRun::Wrong(format!("{}\n{help}", parse_error(&error)), FAILED)
+    })
 }
 
 fn built(table: clap::Command, program: &str) -> clap::Command {

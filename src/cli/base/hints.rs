@@ -76,7 +76,8 @@ pub fn hint(words: &[String], cause: Option<Cause>) -> Option<&'static str> {
         }
         (_, Cause::NoAgent) => START,
         (_, Cause::NoServer) => {
-            "\"portolan context ls\" lists the servers. Log in to one of them with ssh, which must know its key."
+            "\"portolan context ls\" lists the servers. Log in to one of them with ssh, which must know its key. \
+             To use another one, run \"portolan context add NAME ssh://USER@SERVER\"."
         }
         (["node", "rm", ..], Cause::Refused(409)) => REMOVE,
         (["acl", ..], Cause::Refused(401)) => {

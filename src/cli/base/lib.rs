@@ -20,6 +20,7 @@ mod failover;
 #[cfg(feature = "testing")]
 pub mod fake_agent;
 pub mod flags;
+pub mod folder;
 pub mod hints;
 pub mod input;
 pub mod join_line;
@@ -31,6 +32,7 @@ pub mod path;
 pub mod payload;
 pub mod program;
 pub mod remote;
+pub mod scopes;
 pub mod spellings;
 pub mod target;
 mod transport;

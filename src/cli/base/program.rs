@@ -27,6 +27,11 @@ enum Command {
     /// --context chooses a context for one command. --http-addr, PORTOLAN_HOST and CONSUL_HTTP_ADDR take precedence over the
     /// current context.
     ///
+    /// In a folder whose Compose file has x-context, that context is used by compose, backup, container, ingress, proxy,
+    /// status, ui, volume, and by network except for attach. --context and the addresses above take precedence. If x-context
+    /// differs from the current context, "node drain", "node rm", "snapshot import" and "snapshot restore" need --context.
+    /// All other commands warn, and use the current context.
+    ///
     /// A context with ssh discovers the other servers of its cluster, and "context ls" shows them. It reaches each one at
     /// the host and port that "node add" used, or else at its cluster address, as your own user. To correct this, give the
     /// host the label portolan.ssh=USER@HOST:PORT. "status --what-if" lists the servers that refuse your login. A host that
@@ -43,7 +48,7 @@ enum Command {
 impl Run for Command {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         match self {
-            Self::Context(context) => context.run(console),
+            Self::Context(context) => context.run(console).await,
             Self::Version(version) => version.run(console),
         }
     }

@@ -6,6 +6,7 @@ use base::environment::context_environment;
 use config::{Environment, decode_text, environment};
 
 use super::api::{Api, Login};
+use super::folder::{is_overridden, project_context};
 use super::remote::Cluster;
 use crate::api::agent_self;
 
@@ -27,9 +28,6 @@ pub struct Target {
         conflicts_with = "http_addr"
     )]
     pub context: Option<String>,
-    /// The context that the project's files name.
-    #[arg(skip)]
-    bound: Option<String>,
     /// ACL token; also `CONSUL_HTTP_TOKEN`.
     #[arg(long, value_name = "value", help_heading = "HTTP API options")]
     token: Option<String>,
@@ -86,10 +84,17 @@ impl Target {
         self.open_with(&environment(), &Servers::default(), &Cluster::default())
     }
 
-    /// The same target for a project whose files name a context.
-    #[must_use]
-    pub fn bound_to(&self, context: Option<String>) -> Self {
-        Self { bound: context, ..self.clone() }
+    /// The same target with the `x-context` of a project, unless a flag or a variable overrides that.
+    pub fn for_project(&self, options: &compose::Options) -> Result<Self> {
+        if is_overridden(self.context.as_deref(), self.http_addr.as_deref()) {
+            return Ok(self.clone());
+        }
+        Ok(Self { context: project_context(options)?, ..self.clone() })
+    }
+
+    /// The target of a context.
+    pub(super) fn of_context(name: &str) -> Self {
+        Self { context: Some(name.to_owned()), ..Self::default() }
     }
 
     /// How the user knows the cluster, such as `production (ssh://root@h1)`. `None` for the agent of this machine.
@@ -125,7 +130,7 @@ impl Target {
             return Cluster::named(name);
         }
         match context_environment().host {
-            None if environment().http_addr.is_none() => Cluster::in_use(self.bound.as_deref()),
+            None if environment().http_addr.is_none() => Cluster::in_use(),
             host => Ok(Cluster::at(host)),
         }
     }

@@ -49,6 +49,11 @@ mod tests {
     }
 
     #[test]
+    fn every_command_says_what_x_context_means_for_it() {
+        assert_eq!(cli_base::scopes::commands_without_scope(&COMMANDS.table()), [""; 0]);
+    }
+
+    #[test]
     fn the_help_shows_only_commands_of_the_client() {
         let help = cli_base::flags::help_of(&COMMANDS.root("portolan"));
         assert!(

@@ -1,7 +1,6 @@
 //! The flags that all commands of `compose` share, and what follows from them: the project and the fleet.
 
 use std::io::{IsTerminal as _, Read as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -10,6 +9,7 @@ use base::environment::all_variables;
 use clap::ValueEnum as _;
 use cli_base::columns::shown;
 use cli_base::console::Console;
+use cli_base::folder::current_folder;
 use cli_base::target::Target;
 use compose::{Omitted, Options, Project};
 use config::decode_text;
@@ -39,9 +39,6 @@ pub(super) enum ProgressStyle {
     #[value(alias = "none")]
     Quiet,
 }
-
-/// The top-level key that names a project's context.
-const CONTEXT_KEY: &str = "x-context";
 
 /// The client of a server, with the name of its cluster unless that is this machine's.
 #[derive(Default)]
@@ -212,7 +209,7 @@ impl Invocation {
 
     /// The cluster of this command, which the project's files may name.
     pub(super) fn bound_target(&self) -> Result<Target> {
-        bound_target(&self.target, &self.options(&[])?)
+        self.target.for_project(&self.options(&[])?)
     }
 
     fn connection(&self) -> Result<&(Fleet, Option<String>)> {
@@ -384,33 +381,4 @@ impl Invocation {
         let text = decode_text(bytes).map_err(anyhow::Error::msg).context(failed)?;
         Ok(self.stdin.get_or_init(|| text).clone())
     }
-}
-
-/// The target with the context that the project's files name.
-pub(super) fn bound_target(target: &Target, options: &Options) -> Result<Target> {
-    let context = match compose::extension_text(options, CONTEXT_KEY) {
-        Ok(context) => context,
-        Err(_) if target.context.is_some() => None,
-        Err(error) => bail!(
-            "{error}\nSo the project's {CONTEXT_KEY} is unknown. Correct that, or choose a cluster with --context"
-        ),
-    };
-    if context.as_ref().is_some_and(String::is_empty) && target.context.is_none() {
-        bail!(
-            "The project's {CONTEXT_KEY} is empty. Set its variable, or choose a cluster with --context"
-        );
-    }
-    Ok(target.bound_to(context))
-}
-
-/// The current folder as the shell names it in `PWD`, with its symbolic links. A project in `current`, which
-/// points at a new folder for each release, so keeps its name.
-pub(super) fn current_folder(of_shell: Option<&String>) -> Result<PathBuf> {
-    let real = std::env::current_dir().context("Error finding the current folder")?;
-    let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
-    let is_same = |path: &PathBuf| {
-        let is_plain = path.is_absolute() && path.iter().all(|part| part != "..");
-        is_plain && identity(path).is_some_and(|found| Some(found) == identity(&real))
-    };
-    Ok(of_shell.map(PathBuf::from).filter(is_same).unwrap_or(real))
 }

@@ -60,7 +60,7 @@ impl Status {
             Ok(report) => report,
             Err(error) => {
                 let silence =
-                    if api.has_several_servers() { Cause::NoServer } else { Cause::NoAgent };
+                    if api.has_remote_servers() { Cause::NoServer } else { Cause::NoAgent };
                 let timed_out = error.is::<tokio::time::error::Elapsed>().then_some(silence);
                 console
                     .because(timed_out.or_else(|| Cause::of(&error)))

@@ -8,6 +8,7 @@ use clap::{Arg, Command};
 use cli_base::commands::NotRun;
 use cli_base::console::Console;
 use cli_base::overview::{PLUMBING, SECTIONS, find, summary};
+use cli_base::scopes::{commands_without_scope, unused_rows};
 
 use crate::run::full_program;
 use crate::table::COMMANDS;
@@ -263,6 +264,13 @@ fn every_command_follows_the_rules() {
         broken.extend(own.iter().map(|rule| format!("{} {rule}", entry.path)));
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn every_command_says_what_x_context_means_for_it() {
+    let root = COMMANDS.table();
+    assert_eq!(commands_without_scope(&root), [""; 0], "add a row to src/cli/base/scopes.rs");
+    assert_eq!(unused_rows(&root), [""; 0]);
 }
 
 /// The help of the agent comes from the table of options, and not from clap.

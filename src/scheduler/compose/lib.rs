@@ -40,7 +40,8 @@ mod usage;
 pub use error::Error;
 pub use keys::{Key, keys};
 pub use load::{
-    extension_text, load, load_outline, load_without, project_folder, project_name, variables,
+    check_readable, extension_text, load, load_outline, load_without, project_folder, project_name,
+    variables,
 };
 pub use options::{Omitted, Options};
 pub use print::{PrintError, to_yaml};

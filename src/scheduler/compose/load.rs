@@ -1,11 +1,11 @@
 //! The entrance of the loader, which runs its steps in order.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::assemble::{Scope, assemble};
 use crate::complete::Outer;
 use crate::context::{Context, Disk, Files};
-use crate::locate::{Location, NAME_VARIABLE, given_name, is_true};
+use crate::locate::{Location, NAME_VARIABLE, STDIN, given_name, is_true};
 use crate::syntax::interpolate::interpolate;
 use crate::tree::{Entries, Node};
 use crate::usage::Part;
@@ -94,15 +94,37 @@ pub fn extension_text(options: &Options, key: &str) -> Result<Option<String>, Er
 /// Whether a Compose file of the project has this text, whatever is wrong with it or with `.env`.
 fn mentions(options: &Options, key: &str) -> bool {
     let context = &mut Context::new(&Disk, &options.current_dir);
-    let mut plain = Options { env_files: Vec::new(), ..options.clone() };
-    plain.environment.insert("COMPOSE_DISABLE_ENV_FILE".to_owned(), "1".to_owned());
-    let location =
-        Location::find(options, context).or_else(|_error| Location::find(&plain, context));
+    let location = Location::find(options, context)
+        .or_else(|_error| Location::find(&without_env_files(options), context));
 
     let has_key =
         |path: &PathBuf| context.read(path, None).is_ok_and(|file| file.text.contains(key));
     options.stdin.as_ref().is_some_and(|text| text.contains(key))
         || location.is_ok_and(|location| location.files.iter().any(has_key))
+}
+
+/// Makes sure that a key which [`extension_text`] has not found is in no file of the project. The files need not be valid.
+///
+/// # Errors
+///
+/// A Compose file is missing or can't be read, or a wrong file of variables may name other Compose files.
+pub fn check_readable(options: &Options) -> Result<(), Error> {
+    let context = &mut Context::new(&Disk, &options.current_dir);
+    let location = match Location::find(options, context) {
+        Ok(location) => location,
+        Err(error) if Location::may_depend_on_env_file(options, context) => return Err(error),
+        Err(_) => Location::find(&without_env_files(options), context)?,
+    };
+
+    let mut on_disk = location.files.iter().filter(|path| *path != Path::new(STDIN));
+    on_disk.try_for_each(|path| context.read(path, None).map(drop))
+}
+
+fn without_env_files(options: &Options) -> Options {
+    let mut plain = Options { env_files: Vec::new(), ..options.clone() };
+    plain.environment.remove("COMPOSE_ENV_FILES");
+    plain.environment.insert("COMPOSE_DISABLE_ENV_FILE".to_owned(), "1".to_owned());
+    plain
 }
 
 fn read_extension(options: &Options, key: &str) -> Result<Option<String>, Error> {

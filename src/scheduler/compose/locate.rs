@@ -17,7 +17,7 @@ const OVERRIDE_NAMES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-const STDIN: &str = "-";
+pub(crate) const STDIN: &str = "-";
 pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 /// A project before its Compose files are read.
@@ -51,6 +51,23 @@ impl Location {
         Ok(location)
     }
 
+    /// Whether a file of variables may choose the Compose files, whatever is wrong with it.
+    pub(crate) fn may_depend_on_env_file(options: &Options, context: &mut Context<'_>) -> bool {
+        if !options.files.is_empty() || options.environment.contains_key("COMPOSE_FILE") {
+            return false;
+        }
+
+        let here = &options.current_dir;
+        let folder = join(here, options.project_directory.as_deref().unwrap_or(here));
+        let mut paths = named_env_files(options);
+        if paths.is_empty() {
+            paths.extend(default_env_file(&folder, options, context));
+        }
+        paths.iter().any(|path| {
+            context.read(path, None).ok().is_none_or(|file| file.text.contains("COMPOSE_FILE"))
+        })
+    }
+
     /// Returns a variable that is set and not empty.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
@@ -66,15 +83,10 @@ impl Location {
             return Ok(());
         }
         self.folder = folder;
-        let shell = |name: &str| options.environment.get(name).map_or("", String::as_str);
-        let mut paths: Vec<_> = options.env_files.iter().map(|path| join(here, path)).collect();
-        if paths.is_empty() {
-            let named = shell("COMPOSE_ENV_FILES").split(',').filter(|path| !path.is_empty());
-            paths.extend(named.map(|path| join(here, path)));
-        }
+        let mut paths = named_env_files(options);
         let is_named = !paths.is_empty();
-        if !is_named && !is_true(shell("COMPOSE_DISABLE_ENV_FILE")) {
-            paths.extend(Some(self.folder.join(".env")).filter(|path| context.files.has(path)));
+        if !is_named {
+            paths.extend(default_env_file(&self.folder, options, context));
         }
 
         // A file that the user has named replaces the cluster's secrets. One that merely lies there doesn't.
@@ -146,6 +158,23 @@ impl Location {
         };
         Some(normalize(&name)).filter(|name| !name.is_empty()).ok_or(Error::BadProjectName { name })
     }
+}
+
+/// The files of `--env-file`, or else those of `COMPOSE_ENV_FILES`.
+fn named_env_files(options: &Options) -> Vec<PathBuf> {
+    let here = &options.current_dir;
+    if !options.env_files.is_empty() {
+        return options.env_files.iter().map(|path| join(here, path)).collect();
+    }
+    let list = options.environment.get("COMPOSE_ENV_FILES").map_or("", String::as_str);
+    list.split(',').filter(|path| !path.is_empty()).map(|path| join(here, path)).collect()
+}
+
+/// The `.env` of a folder, if it exists and is not disabled.
+fn default_env_file(folder: &Path, options: &Options, context: &Context<'_>) -> Option<PathBuf> {
+    let switch = options.environment.get("COMPOSE_DISABLE_ENV_FILE");
+    let path = folder.join(".env");
+    (!switch.is_some_and(|value| is_true(value)) && context.files.has(&path)).then_some(path)
 }
 
 /// Warns of the variables of a file that give way to other values of the cluster.

@@ -1,14 +1,23 @@
 //! `context`: adds, chooses, lists and removes the clusters that a user works on.
 
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
 use anyhow::Result;
 use base::environment::context_environment;
 use config::environment;
 use serde_json::json;
+use tokio::time::timeout;
 
-use super::contexts::{Contexts, DEFAULT, NAME_RULE, check_address, is_name};
+use super::contexts::{Cluster, Contexts, DEFAULT, NAME_RULE, check_address, is_name};
 use crate::columns::{row, table};
 use crate::console::{Console, DONE};
 use crate::listing::{Listing, print_json};
+use crate::target::Target;
+
+/// How long `add` waits for a server, and how long at a terminal, where ssh may ask for a password or about a host's key.
+const LEARNING_MAX: Duration = Duration::from_secs(15);
+const ASKING_MAX: Duration = Duration::from_mins(2);
 
 /// Names the clusters that commands work on.
 #[derive(Debug, clap::Subcommand)]
@@ -17,7 +26,8 @@ pub enum Context {
     ///
     /// For example: portolan context add prod ssh://admin@server.
     ///
-    /// A context with ssh learns the other servers of its cluster, and commands use the next when one is gone.
+    /// A context with ssh learns the other servers of its cluster, now and with each command. Commands use the next server when
+    /// one is gone. If no server answers now, the context is added with a warning.
     ///
     /// You can also list the servers yourself: portolan context add prod ssh://admin@h1 ssh://admin@h2. A command tries them
     /// in this order, but servers that were recently down come last. It moves on, with a note on standard error, if a server
@@ -57,7 +67,7 @@ pub enum Context {
 }
 
 impl Context {
-    pub fn run(self, console: &mut Console<'_>) -> Result<u8> {
+    pub async fn run(self, console: &mut Console<'_>) -> Result<u8> {
         let mut contexts = Contexts::load()?;
         let (args, expected) = match &self {
             Self::Add { args } => (args, 2),
@@ -96,8 +106,43 @@ impl Context {
             _ => return console.wrong_number_of_arguments(expected, args.len()),
         };
         contexts.save()?;
-        console.print(done).map(|()| DONE)
+        console.print(done)?;
+
+        if let (Self::Add { .. }, Some(name)) = (&self, args.first()) {
+            Box::pin(learn_new_context(name, console)).await?;
+        }
+        Ok(DONE)
     }
+}
+
+/// Asks for the other servers at once, because the first command may come when the given one is gone.
+async fn learn_new_context(name: &str, console: &mut Console<'_>) -> Result<()> {
+    if Cluster::named(name)?.learning_context().is_none() {
+        return Ok(());
+    }
+    console.flush()?;
+
+    // A failure only leads to the warning below, because the user may be offline.
+    let target = Target::of_context(name);
+    if let Ok(api) = target.open() {
+        let limit = if std::io::stderr().is_terminal() { ASKING_MAX } else { LEARNING_MAX };
+        drop(timeout(limit, api.learn_servers()).await);
+    }
+    if !Contexts::load()?.learned(name).has_servers() {
+        return console.print_error(format_args!(
+            "Warning: no server has named the other servers, so {name} can't fail over to them yet. To try again, run \
+             \"portolan status --context {name}\"."
+        ));
+    }
+
+    console
+        .print(format_args!("Its servers are {}.", Cluster::named(name)?.addresses.join(", ")))?;
+    for (address, why) in target.open()?.refusing_servers().await {
+        console.print_error(format_args!(
+            "Warning: commands can't fail over to {address}. Log in there once with ssh. The error is: {why}"
+        ))?;
+    }
+    Ok(())
 }
 
 fn list(contexts: &Contexts, listing: Listing, console: &mut Console<'_>) -> Result<u8> {

@@ -26,7 +26,7 @@ pub(super) fn is_name(name: &str) -> bool {
 /// The content of the file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Contexts {
+pub(crate) struct Contexts {
     /// `None` for [`DEFAULT`].
     pub(super) current: Option<String>,
     /// The first address of each context. Earlier releases read only this.
@@ -52,7 +52,7 @@ fn file() -> Option<PathBuf> {
 impl Contexts {
     /// A user whose settings can't be reached has no contexts, as a service that runs with the `HOME` of
     /// another user.
-    pub(super) fn load() -> Result<Self> {
+    pub(crate) fn load() -> Result<Self> {
         let Some(file) = file().filter(|file| file.exists()) else { return Ok(Self::default()) };
         let read = || -> Result<Self> {
             let text = decode_text(std::fs::read(&file)?).map_err(anyhow::Error::msg)?;
@@ -71,9 +71,30 @@ impl Contexts {
     }
 
     /// The name of the context in use.
-    pub(super) fn chosen(&self) -> String {
+    pub(crate) fn chosen(&self) -> String {
         let named = context_environment().context.or_else(|| self.current.clone());
         named.unwrap_or_else(|| DEFAULT.to_owned())
+    }
+
+    /// Whether there is no context but [`DEFAULT`].
+    pub(crate) fn is_empty(&self) -> bool {
+        self.addresses.is_empty()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.address(name).is_ok()
+    }
+
+    /// Whether a name may stand for another cluster than the context in use does.
+    pub(crate) fn is_other_than_chosen(&self, name: &str) -> bool {
+        let chosen = self.chosen();
+        if !self.has(name) {
+            // A server has no context for its own cluster.
+            return chosen != DEFAULT;
+        }
+
+        // A user may have given one cluster two names. Its id doesn't show that, because a restored cluster has the same.
+        self.addresses.get(name) != self.addresses.get(&chosen)
     }
 
     /// The first address of a context; `None` for [`DEFAULT`].
@@ -143,21 +164,9 @@ impl Cluster {
         if uses_ssh { self.context.as_ref() } else { None }
     }
 
-    /// The cluster of the context in use, or of the one to which the project is `bound`.
-    pub(crate) fn in_use(bound: Option<&str>) -> Result<Self> {
-        let Some(bound) = bound else { return Self::named(&Contexts::load()?.chosen()) };
-        if let Some(other) = context_environment().context.filter(|named| named != bound) {
-            bail!(
-                "The project's x-context is {bound}, but PORTOLAN_CONTEXT is {other}. Choose one with --context"
-            );
-        }
-        if bound != DEFAULT && !Contexts::load()?.addresses.contains_key(bound) {
-            bail!(
-                "The project's x-context is {bound:?}, which this machine doesn't have. Add it with \"portolan \
-                 context add\", or choose another with --context. On a server of that cluster, pass --context default"
-            );
-        }
-        Self::named(bound)
+    /// The cluster of the context in use.
+    pub(crate) fn in_use() -> Result<Self> {
+        Self::named(&Contexts::load()?.chosen())
     }
 
     /// The context with its first address. `None` for the agent of this machine.
@@ -169,7 +178,7 @@ impl Cluster {
 
 /// The addresses of the context in use; none for the agent of this machine.
 pub(crate) fn chosen_addresses() -> Result<Vec<String>> {
-    Ok(Cluster::in_use(None)?.addresses)
+    Ok(Cluster::in_use()?.addresses)
 }
 
 /// Fails unless a context can have this address.

@@ -74,6 +74,10 @@ impl Learned {
         all
     }
 
+    pub(super) fn has_servers(&self) -> bool {
+        !self.servers.is_empty()
+    }
+
     pub(super) fn has_departed(&self, address: &String) -> bool {
         self.departed.contains(address)
     }

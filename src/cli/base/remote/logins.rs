@@ -71,7 +71,7 @@ pub fn use_new_context(name: &str, server: &Destination, console: &mut Console<'
 /// Lets a context learn from one of its servers: the named context, or else the one in use. Fails if that server
 /// belongs to another cluster than the context's other servers.
 pub fn learn_servers(context: Option<&str>, asked: &Destination, report: &Report) -> Result<()> {
-    let cluster = context.map_or_else(|| Cluster::in_use(None), Cluster::named)?;
+    let cluster = context.map_or_else(Cluster::in_use, Cluster::named)?;
     let is_own = cluster
         .addresses
         .iter()

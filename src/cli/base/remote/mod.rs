@@ -11,7 +11,7 @@ mod logins;
 mod ssh;
 
 pub use commands::Context;
-pub(super) use contexts::Cluster;
+pub(super) use contexts::{Cluster, Contexts};
 pub use dial::DialStdio;
 pub use learning::{REPORT_PATH, Report, ReportedServer};
 pub(super) use learning::{is_other_cluster, learn};

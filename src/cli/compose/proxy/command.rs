@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use base::environment::all_variables;
 use cli_base::child::interrupted;
 use cli_base::console::{Console, DONE};
+use cli_base::folder::options_here;
 use cli_base::target::Target;
 use deploy::Fleet;
 use engines::tunnel::ResetOnDrop;
@@ -16,7 +16,6 @@ use futures::stream::FuturesUnordered;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::upstream::Upstream;
-use crate::invocation::{bound_target, current_folder};
 
 /// Maximum number of connections; further ones wait. A process on macOS may open 256 files.
 const CONNECTIONS_MAX: usize = 200;
@@ -64,8 +63,7 @@ impl Proxy {
                 "{ports:?} is no TCP port; write it like 5432, 15432:5432 or 127.0.0.1:15432:5432"
             )
         })?;
-        let target = bound_target(&self.target, &self.options()?)?;
-        let fleet = Fleet::new(target.open()?, target.is_remote()?);
+        let fleet = Fleet::new(self.target.open()?, self.target.is_remote()?);
         let view = self.find_project(&fleet, service).await?;
         let upstream = Upstream::new(fleet, &view.name, service, self.index);
         if let Some(warning) = upstream.check(&view).await? {
@@ -118,19 +116,10 @@ impl Proxy {
         })
     }
 
-    fn options(&self) -> Result<compose::Options> {
-        let environment: compose::Mapping = all_variables().collect();
-        Ok(compose::Options {
-            current_dir: current_folder(environment.get("PWD"))?,
-            project_name: self.project.clone(),
-            environment,
-            ..compose::Options::default()
-        })
-    }
-
     /// The name that `compose` would use here. `None` if there is neither a name nor a file.
     fn project_name(&self) -> Result<Option<String>> {
-        match compose::project_name(&self.options()?) {
+        let options = compose::Options { project_name: self.project.clone(), ..options_here()? };
+        match compose::project_name(&options) {
             Err(compose::Error::NoFile { .. }) => Ok(None),
             name => Ok(Some(name?)),
         }

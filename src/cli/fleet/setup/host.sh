@@ -5,8 +5,8 @@
 # tries again. The caller shows the lines that begin with "note: ", and the last lines after a failure.
 
 export LC_ALL=C PATH="/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin:$PATH"
-# The user may have a context for another cluster here.
-export PORTOLAN_CONTEXT=default
+# The user may have a context for another cluster here, or a Compose file with x-context.
+export PORTOLAN_CONTEXT=default COMPOSE_FILE=/dev/null
 unset PORTOLAN_HOST PORTOLAN_HTTP_ADDR CONSUL_HTTP_ADDR
 # Ubuntu's needrestart would restart other services, such as Docker.
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
