@@ -9,6 +9,7 @@ use deploy::images::Notice;
 use deploy::{Aftermath, ChangeReport, ChangeRequest, Finished, Fleet, PendingChange, Sent};
 use fleet_types::Wanted;
 use fleet_types::api::{Action, Change, Decision, ProjectView};
+use fleet_types::deployed_secrets::OlderSecrets;
 use fleet_types::outcome::{Expectation, Obstacle};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -76,6 +77,9 @@ pub(super) async fn carry_out_in_style(
             .map(|()| Some(Ending::without_view(INTERRUPTED)));
     };
 
+    for sentence in older_secrets(&finished).sentences() {
+        invocation.warn(sentence, console)?;
+    }
     for (container, error) in &finished.failed_hooks {
         let text = shown(&format!("{container}: {error}"));
         if needs_hooks {
@@ -91,6 +95,17 @@ pub(super) async fn carry_out_in_style(
         has_failed_hook,
         view: finished.view,
     }))
+}
+
+/// The secrets that have gone back with a failed update of this command.
+fn older_secrets(finished: &Finished) -> OlderSecrets {
+    let mut older = OlderSecrets::default();
+    for (name, service) in finished.view.iter().flat_map(|view| &view.project.services) {
+        if let Some(setback) = finished.expectation.setback(service) {
+            older.add(name, &setback.older_secrets);
+        }
+    }
+    older
 }
 
 /// Sends a dry run, and prints the plan that `complete` makes of the server's decisions. Returns the exit code.

@@ -1,6 +1,6 @@
-//! `secret set`, `ls`, `rm` and `guard`. They need no deployed project, and with `-p` no file.
+//! `secret set`, `get`, `ls`, `cp`, `rm` and `guard`. They need no deployed project, and with `-p` no file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
@@ -10,6 +10,9 @@ use base::environment::all_variables;
 use base::time::random;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE};
+use deploy::Fleet;
+use fleet_types::api::Activity;
+use fleet_types::deployed_secrets::{SecretListing, SecretUsers};
 use fleet_types::secrets::{
     self, DEFAULT_FILE, SecretChange, SecretOutcome, VALUE_BYTES_MAX, is_reserved,
 };
@@ -35,11 +38,42 @@ pub(super) struct Secret {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    #[command(alias = "copy")]
+    Cp(Cp),
+    Get(Get),
     Guard(Guard),
     Ls(Ls),
     #[command(alias = "remove")]
     Rm(Rm),
     Set(Set),
+}
+
+/// Copies secrets to another project.
+///
+/// If the target has another value for one of them, nothing is copied. The source keeps its secrets.
+#[derive(Debug, clap::Args)]
+struct Cp {
+    /// The project that has the secrets; by default this one.
+    #[arg(long, value_name = "project", required_unless_present = "to")]
+    from: Option<String>,
+    /// The project that gets them; by default this one.
+    #[arg(long, value_name = "project")]
+    to: Option<String>,
+    /// Replace the values that the target has.
+    #[arg(long)]
+    force: bool,
+    /// The secrets; by default all.
+    #[arg(value_name = "name")]
+    names: Vec<String>,
+}
+
+/// Prints a secret's value.
+///
+/// It prints the stored bytes, and adds a line end only at a terminal. The server logs who has asked.
+#[derive(Debug, clap::Args)]
+struct Get {
+    #[arg(value_name = "name")]
+    name: String,
 }
 
 /// Keeps "up" from emptying variables.
@@ -53,6 +87,9 @@ struct Guard {
 }
 
 /// Lists the secrets without their values.
+///
+/// DEPLOYED is "yes" if all services that use a secret have its stored value. Otherwise it names those that have another
+/// value, or says "unused". A warning names each removed secret that a service still has.
 #[derive(Debug, clap::Args)]
 struct Ls {
     /// With json, each line is an object.
@@ -86,7 +123,10 @@ struct Set {
 
 impl Secret {
     pub(super) fn changes(&self) -> bool {
-        !matches!(self.command, Command::Ls(_) | Command::Guard(Guard { state: None }))
+        !matches!(
+            self.command,
+            Command::Get(_) | Command::Ls(_) | Command::Guard(Guard { state: None })
+        )
     }
 
     pub(super) async fn run(
@@ -95,15 +135,13 @@ impl Secret {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let set = match self.command {
+            Command::Cp(cp) => return cp.run(invocation, console).await,
+            Command::Get(get) => return get.run(invocation, console).await,
             Command::Guard(guard) => return guard.run(invocation, console).await,
             Command::Ls(ls) => return ls.run(invocation, console).await,
             Command::Rm(Rm { names }) => {
-                return send(
-                    &SecretChange::Remove(names.into_iter().collect()),
-                    invocation,
-                    console,
-                )
-                .await;
+                let change = SecretChange::Remove(names.into_iter().collect());
+                return send(&invocation.project_name()?, &change, invocation, console).await;
             }
             Command::Set(set) => set,
         };
@@ -120,17 +158,18 @@ impl Secret {
                 );
             }
         }
-        send(&SecretChange::Set(set.secrets(invocation, console)?), invocation, console).await
+        send(&project, &SecretChange::Set(set.secrets(invocation, console)?), invocation, console)
+            .await
     }
 }
 
 async fn send(
+    project: &str,
     change: &SecretChange,
     invocation: &Invocation,
     console: &mut Console<'_>,
 ) -> Result<u8> {
-    let project = invocation.project_name()?;
-    let outcomes = invocation.fleet()?.change_secrets(&project, change).await?;
+    let outcomes = invocation.fleet()?.change_secrets(project, change).await?;
     for (name, outcome) in &outcomes {
         let verb = match outcome {
             SecretOutcome::Added => "Added",
@@ -145,6 +184,77 @@ async fn send(
         console.print("This counts from the next \"portolan compose up\".")?;
     }
     Ok(DONE)
+}
+
+/// Fetches secrets with their values, all of them if `names` is empty, and lets the server log that.
+async fn fetch(
+    project: &str,
+    names: &[String],
+    command: &str,
+    fleet: &Fleet,
+) -> Result<BTreeMap<String, secrets::Secret>> {
+    let mut all = fleet.secrets(project, true).await?.secrets;
+    let list = format!("\"portolan secret ls -p {}\" lists them", shown(project));
+    if let Some(missing) = names.iter().find(|name| !all.contains_key(*name)) {
+        bail!("The project {} has no secret {}; {list}", shown(project), shown(missing));
+    } else if all.is_empty() {
+        bail!("The project {} has no secrets", shown(project));
+    }
+    all.retain(|name, _| names.is_empty() || names.contains(name));
+
+    let subject = all.keys().cloned().collect::<Vec<_>>().join(" ");
+    fleet.announce(project, &Activity { command: command.to_owned(), subject }).await?;
+    Ok(all)
+}
+
+impl Get {
+    async fn run(self, invocation: &Invocation, console: &mut Console<'_>) -> Result<u8> {
+        let project = invocation.project_name()?;
+        let found = fetch(&project, &[self.name], "secret get", &invocation.fleet()?).await?;
+        for secret in found.into_values() {
+            console.out.write_all(&secret.value)?;
+            if io::stdout().is_terminal() && !secret.value.ends_with(b"\n") {
+                console.print("")?;
+            }
+        }
+        console.flush().map(|()| DONE)
+    }
+}
+
+impl Cp {
+    async fn run(self, invocation: &Invocation, console: &mut Console<'_>) -> Result<u8> {
+        let from = project_or_present(self.from, invocation)?;
+        let to = project_or_present(self.to, invocation)?;
+        if from == to {
+            bail!("The source and the target are both {}; name another project", shown(&from));
+        }
+
+        let fleet = invocation.fleet()?;
+        let copied = fetch(&from, &self.names, "secret cp", &fleet).await?;
+        if self.force {
+            return send(&to, &SecretChange::Set(copied), invocation, console).await;
+        }
+
+        // The server checks this again, in case a colleague sets one of them at the same moment.
+        let taken = fleet.secrets(&to, true).await?.differing(&copied);
+        if !taken.is_empty() {
+            bail!(
+                "Nothing was copied, because {} has other values for these secrets: {}. Name the secrets to copy, or replace these with --force",
+                shown(&to),
+                shown(&taken.join(", "))
+            );
+        } else if fleet.secret_listing(&to).await?.users.is_none() {
+            bail!("This needs a later release on the servers; finish the upgrade first");
+        }
+        send(&to, &SecretChange::Add(copied), invocation, console).await
+    }
+}
+
+/// Checks the name of a project as `-p` does. Without one, returns that of the command.
+fn project_or_present(name: Option<String>, invocation: &Invocation) -> Result<String> {
+    let mut options = invocation.options(&[])?;
+    options.project_name = name.or(options.project_name);
+    Ok(compose::project_name(&options)?)
 }
 
 impl Guard {
@@ -170,24 +280,59 @@ impl Guard {
 
 impl Ls {
     async fn run(self, invocation: &Invocation, console: &mut Console<'_>) -> Result<u8> {
-        let all = invocation.fleet()?.secrets(&invocation.project_name()?, false).await?;
-        let mut rows = vec![row(["NAME", "CHANGED", "BY", "FILE"])];
-        for (name, secrets::Secret { changed_at, author, file, .. }) in &all.secrets {
+        let SecretListing { secrets, mut users } =
+            invocation.fleet()?.secret_listing(&invocation.project_name()?).await?;
+        let mut rows = vec![row(["NAME", "CHANGED", "BY", "FILE", "DEPLOYED"])];
+        for (name, secrets::Secret { changed_at, author, file, .. }) in &secrets {
             let changed = Timestamp::from_second((*changed_at).try_into().unwrap_or_default());
             let changed = changed.unwrap_or_default().to_string();
+            let users = users.as_mut().map(|all| all.remove(name).unwrap_or_default());
             if self.format == TableOrJson::Json {
-                console.print(
-                    json!({"Name": name, "ChangedAt": changed, "Author": author, "File": file}),
-                )?;
+                console.print(json!({
+                    "Name": name,
+                    "ChangedAt": changed,
+                    "Author": author,
+                    "File": file,
+                    "Deployed": users.as_ref().map(is_deployed),
+                    "CurrentServices": users.as_ref().map(|users| &users.current),
+                    "OutdatedServices": users.as_ref().map(|users| &users.outdated),
+                }))?;
             }
-            rows.push([name, &changed, author, file.as_deref().unwrap_or("-")].map(shown).to_vec());
+            let file = file.as_deref().unwrap_or("-");
+            rows.push(
+                [name, &changed, author, file, &deployed(users.as_ref())].map(shown).to_vec(),
+            );
         }
 
         if self.format == TableOrJson::Table {
             console.print(table(&rows))?;
         }
+        // Scripts take each line of the list for a stored secret.
+        for (name, SecretUsers { outdated, .. }) in users.unwrap_or_default() {
+            let services = listed(&outdated);
+            let text = format!("{name} was removed, but stays in {services} until the next \"up\"");
+            invocation.warn(text, console)?;
+        }
         Ok(DONE)
     }
+}
+
+fn is_deployed(users: &SecretUsers) -> bool {
+    users.outdated.is_empty() && !users.current.is_empty()
+}
+
+/// The cell of the column DEPLOYED. A server of an earlier release doesn't know the users.
+fn deployed(users: Option<&SecretUsers>) -> String {
+    match users {
+        None => "unknown".to_owned(),
+        Some(users) if is_deployed(users) => "yes".to_owned(),
+        Some(users) if users.outdated.is_empty() => "no (unused)".to_owned(),
+        Some(users) => format!("not yet in {}", listed(&users.outdated)),
+    }
+}
+
+fn listed(services: &BTreeSet<String>) -> String {
+    services.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
 impl Set {

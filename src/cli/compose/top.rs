@@ -13,7 +13,7 @@ use super::invocation::Invocation;
 
 /// Lists the processes in containers.
 ///
-/// The process ids are those on each host.
+/// The process ids are those on each host. A token that only reads sees the programs without their arguments.
 #[derive(Debug, clap::Args)]
 pub(super) struct Top {
     #[command(flatten)]

@@ -38,6 +38,6 @@ mod volumes;
 mod what_if;
 mod zones;
 
-pub use admin::{Admin, AdminError, Sender, Spared};
+pub use admin::{Admin, AdminError, LogAccess, Sender, Spared};
 pub use leader::Leader;
 pub use what_if::forecast;

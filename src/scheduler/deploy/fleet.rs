@@ -17,6 +17,7 @@ use engines::tunnel::{self, ContainerPort, Link, Pings, Purpose, Socket, Stream}
 use fleet_types::api::{
     Accepted, Activity, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
 };
+use fleet_types::deployed_secrets::SecretListing;
 use fleet_types::images::{ImageMemory, ImageOrder};
 use fleet_types::incidents::Incident;
 use fleet_types::secrets::{Secret, SecretChange, SecretOutcome, Secrets};
@@ -145,6 +146,12 @@ impl Fleet {
     pub async fn secrets(&self, name: &str, with_values: bool) -> Result<Secrets> {
         let query: &[_] = if with_values { &[("values", "")] } else { &[] };
         Ok(self.find(if_known(Request { name, query, ..get(SECRETS) })).await?.unwrap_or_default())
+    }
+
+    /// Reads their names, and the services that have each.
+    pub async fn secret_listing(&self, name: &str) -> Result<SecretListing> {
+        let request = Request { name, query: &[("users", "")], ..get(SECRETS) };
+        Ok(self.find(if_known(request)).await?.unwrap_or_default())
     }
 
     /// Reads them for [`compose::Options::secrets`].

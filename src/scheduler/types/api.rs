@@ -9,6 +9,7 @@
 //! | `GET /v1/internal/compose/images/NAME` | | [`ImageMemory`](crate::images::ImageMemory), or 404 while a server is too old for it |
 //! | `PUT /v1/internal/compose/images/NAME` | [`ImageOrder`](crate::images::ImageOrder) | `true` |
 //! | `GET /v1/internal/compose/secrets/NAME`; with `?values` also these | | [`Secrets`](crate::secrets::Secrets) |
+//! | `GET /v1/internal/compose/secrets/NAME?users` | | [`SecretListing`](crate::deployed_secrets::SecretListing) |
 //! | `PUT /v1/internal/compose/secrets/NAME` | [`SecretChange`](crate::secrets::SecretChange) | each [`SecretOutcome`](crate::secrets::SecretOutcome), by name |
 //! | `GET /v1/internal/compose/incidents/NAME` | | each [`Incident`](crate::incidents::Incident) |
 //! | `PUT /v1/internal/compose/risks/NAME` | | the [`Risks`](crate::what_if::Risks) that no earlier call has returned |
@@ -157,6 +158,9 @@ pub struct Deployment {
     /// What the sender's machine lacks of the variables of each service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unset: BTreeMap<String, UnsetVariables>,
+    /// The values that each service has got under the names of the project's secrets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, crate::secrets::Secrets>,
     /// The clone from which the files come.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkout: Option<Checkout>,

@@ -1,4 +1,4 @@
-//! Takes the errors of the Engine and of hooks out of texts for alerts and logs.
+//! Takes the errors of the Engine and of hooks out of texts for alerts, logs, and tokens that only read.
 //!
 //! Such an error may quote a command, a path or an option, and so any value of `.env`. No host knows which parts came
 //! from there, and the Engine escapes and shortens them. So nothing is searched and masked: the whole error is

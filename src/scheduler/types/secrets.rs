@@ -61,6 +61,8 @@ impl std::fmt::Debug for Secret {
 pub enum SecretChange {
     /// Adds or replaces these.
     Set(BTreeMap<String, Secret>),
+    /// Adds these, unless one of them exists with another value.
+    Add(BTreeMap<String, Secret>),
     /// Removes these.
     Remove(BTreeSet<String>),
 }
@@ -99,6 +101,8 @@ pub enum SecretError {
          variables, or remove the secret first"
     )]
     OfOtherFile { name: String, file: String },
+    #[error("nothing was stored, because the project has other values for these secrets: {}", .0.join(", "))]
+    Taken(Vec<String>),
     #[error("the project has no secret {0}; \"portolan secret ls\" lists them")]
     Missing(String),
 }
@@ -124,8 +128,15 @@ impl Secrets {
         now: u64,
     ) -> Result<(Self, BTreeMap<String, SecretOutcome>), SecretError> {
         let mut outcomes = BTreeMap::new();
+        if let SecretChange::Add(secrets) = change {
+            let taken = self.differing(secrets);
+            if !taken.is_empty() {
+                return Err(SecretError::Taken(taken));
+            }
+        }
+
         match change {
-            SecretChange::Set(secrets) => {
+            SecretChange::Set(secrets) | SecretChange::Add(secrets) => {
                 for (name, secret) in secrets {
                     let author = author.to_owned();
                     let new = Secret { changed_at: now, author, ..secret.clone() };
@@ -146,6 +157,14 @@ impl Secrets {
             return Err(SecretError::Full);
         }
         Ok((self, outcomes))
+    }
+
+    /// The names under which these secrets have another value than `others`.
+    pub fn differing(&self, others: &BTreeMap<String, Secret>) -> Vec<String> {
+        let both =
+            others.iter().filter_map(|(name, new)| Some((name, new, self.secrets.get(name)?)));
+        let differing = both.filter(|(_, new, old)| new.value != old.value);
+        differing.map(|(name, ..)| name.clone()).collect()
     }
 
     fn set(&mut self, name: &str, mut new: Secret) -> Result<SecretOutcome, SecretError> {
@@ -225,6 +244,20 @@ mod tests {
         }
         assert!(!format!("{secrets:?}").contains("116"), "the bytes of a value are printed");
         assert!(secrets.without_values().secrets["KEY"].value.is_empty());
+    }
+
+    #[test]
+    fn adding_replaces_no_value() {
+        let stored = Secrets::default().after(&set("KEY", b"one", None), "", 0).unwrap().0;
+        let add = |value: &[u8]| {
+            let secret = Secret { value: value.to_vec(), ..Secret::default() };
+            let both = ["KEY", "NEW"].map(|name| (name.to_owned(), secret.clone()));
+            stored.clone().after(&SecretChange::Add(both.into()), "", 0)
+        };
+
+        assert_eq!(add(b"two").unwrap_err(), SecretError::Taken(vec!["KEY".to_owned()]));
+        let outcomes: Vec<_> = add(b"one").unwrap().1.into_values().collect();
+        assert_eq!(outcomes, [SecretOutcome::Unchanged, SecretOutcome::Added]);
     }
 
     #[test]

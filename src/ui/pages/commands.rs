@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use axum::http::Method;
-use fleet_types::api::{Change, HostChange};
+use fleet_types::api::{Accepted, Change, HostChange};
 use fleet_types::overview::HostOverview;
 use fleet_types::{Goal, Project, Version};
 use serde::Serialize;
 
 use super::project;
 use super::table::{Done, Fields, Made, field};
-use crate::api::{ApiError, Question, Visit};
+use crate::api::{ApiError, Question, Visit, optional};
 use crate::text::{Text, ago, count, list, named, url};
 use crate::view::{Body, Field, Form, Link, Page};
 
@@ -58,7 +58,9 @@ pub(super) async fn ask_for_project(visit: &Visit<'_>) -> Made {
             let found = record.history.iter().find(|version| version.number.to_string() == number);
             let found = found
                 .ok_or_else(|| ApiError::missing(format!("{name} has no version {number}.")))?;
-            form.text = Text::lines(&rollback_text(record, found), TEXT_BYTES_MAX);
+            let text =
+                rollback_text(record, found) + &rollback_warnings(visit, name, found).await?;
+            form.text = Text::lines(&text, TEXT_BYTES_MAX);
             format!("Roll {name} back to version {number}")
         }
     };
@@ -109,6 +111,27 @@ fn rollback_text(project: &Project, version: &Version) -> String {
             changed
         )
     )
+}
+
+/// The warnings of a dry run, such as the secrets that go back. A rollback that would be refused has none.
+async fn rollback_warnings(
+    visit: &Visit<'_>,
+    name: &str,
+    version: &Version,
+) -> Result<String, ApiError> {
+    let body = serde_json::to_vec(&Change::Rollback(Some(version.number)));
+    let question = Question {
+        method: Method::PUT,
+        name,
+        query: &[("dry-run", "")],
+        body: body.map_err(ApiError::unreachable)?,
+        ..Question::read("internal/compose/project/")
+    };
+    let Some(answer) = optional(visit.send(question).await)? else { return Ok(String::new()) };
+
+    let accepted: Accepted = serde_json::from_slice(&answer).map_err(ApiError::unreachable)?;
+    let sentences = accepted.warnings.iter().map(|warning| format!(" Warning: {warning}."));
+    Ok(sentences.collect::<Vec<_>>().concat())
 }
 
 pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<Done, ApiError> {

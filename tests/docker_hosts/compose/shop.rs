@@ -1,6 +1,6 @@
 //! The project `examples/shop`, with real PostgreSQL, Redis and nginx, from a machine that is no member.
 
-use super::fleet::{NO_RESOLVER, Project, running, start_cluster, wait_for_cluster};
+use super::fleet::{NO_RESOLVER, Project, running, start_cluster_with, wait_for_cluster};
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 use crate::docker_hosts::ssh::{SSHD, set_up_ssh};
 use crate::harness::skip;
@@ -27,7 +27,7 @@ fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
                 host.run(&format!("for image in {IMAGES}/*.tar; do docker load -qi $image; done"))
             });
         }
-        start_cluster(&[h1, h2, h3], 3);
+        start_cluster_with(&[h1, h2, h3], 3, "ui = true");
     });
     // The Engine starts a process for each health check. Six of them a second would keep a processor busy.
     let yaml = &SHOP.replace("interval: 1s", "interval: 5s");
@@ -54,6 +54,7 @@ fn the_first_example_runs_on_three_hosts_and_keeps_its_data() {
     shop.shell("compose down");
     assert!([h1, h2, h3].iter().all(|host| host.run("docker ps -aq").stdout.is_empty()));
     assert!(!h1.run("portolan network ls").contains("shop_default"));
+    super::rotation::a_password_is_rotated_and_follows_its_data(h1);
     shop.shell(&format!("compose up -d --wait; {ROWS}"));
     survive_a_drain_and_a_power_cut(&shop, &hosts.all()[..3]);
 }

@@ -57,7 +57,7 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
     start_cluster_with(
         &all.each_ref(),
         3,
-        r#"ports { https = 8501 } addresses { http = "0.0.0.0" https = "0.0.0.0" }"#,
+        r#"ports { https = 8501 } addresses { http = "0.0.0.0" https = "0.0.0.0" } ui = true"#,
     );
     let site = Project::new(h1, "site", PROJECT);
     site.shell("compose up -d --wait");
@@ -104,6 +104,7 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
     }
     println!("none of {answered} requests to the project has failed");
     deploy_one_project(h1, h5);
+    super::reading_token::finds_no_secret(h1);
     for host in all {
         host.wait_for_success("portolan status", seconds(30));
         assert!([APP, CI, WRITER, READER].iter().all(|secret| !host.agent_log().contains(secret)));

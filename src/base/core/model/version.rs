@@ -67,6 +67,8 @@ pub enum Feature {
     ComposeSteps,
     /// `x-standby`, with its records and its alerts.
     Standby,
+    /// The blobs with the secrets that each service was deployed with.
+    DeployedSecrets,
     /// A server's request to give up its vote.
     Retirement,
     /// The kinds of findings from [`FindingKind::SetAside`](super::FindingKind::SetAside) on, and `raft/peers.json`.
@@ -98,7 +100,7 @@ impl Feature {
             | Self::EntryFailover
             | Self::NewestVolumes
             | Self::ComposeSteps => 11,
-            Self::Standby | Self::Retirement | Self::WaysOut => 12,
+            Self::Standby | Self::DeployedSecrets | Self::Retirement | Self::WaysOut => 12,
         }
     }
 

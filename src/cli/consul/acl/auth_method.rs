@@ -10,9 +10,27 @@ use super::ids::AUTH_METHOD;
 use super::records::Version;
 use super::show::{Block, INDENT, NAMED_WIDTH, Output, Shown};
 
+const CONFIG_KEYS: &str = r#"The keys of --config, which needs exactly one of the first three:
+  JWTValidationPubKeys: a list of public keys or certificates, in PEM format.
+  JWKSURL: the URL of the issuer's key set.
+  OIDCDiscoveryURL: an OpenID Connect issuer. The JWT's iss must equal this URL, and exp is
+      required.
+  JWKSCACert, OIDCDiscoveryCACert: the only CAs to trust for that URL, in PEM format.
+  BoundIssuer: the required value of iss.
+  BoundAudiences: the accepted values of aud. If you omit this key, the JWT must have no audience.
+  JWTSupportedAlgs: by default all of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and
+      EdDSA.
+  ClaimMappings, ListClaimMappings: the claims that binding rules can use. {"sub": "user"} makes the
+      claim sub available as value.user, or as list.user for a list. Write a nested claim as a path,
+      such as /a/b.
+  ClockSkewLeeway: the allowed clock difference, by default 60s. A negative value allows none.
+  ExpirationLeeway, NotBeforeLeeway: the assumed lifetime of a JWT that has no end time or no start
+      time, by default 150s."#;
+
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Creates an auth method.
+    #[command(after_help = CONFIG_KEYS)]
     Create {
         #[command(flatten)]
         named: Named,
@@ -43,6 +61,7 @@ pub(crate) enum Command {
     /// Changes an auth method.
     ///
     /// Its tokens stay as they are.
+    #[command(after_help = CONFIG_KEYS)]
     Update {
         #[command(flatten)]
         named: Named,

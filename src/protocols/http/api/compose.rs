@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acl::Level;
 use axum::http::StatusCode;
-use controller::{Admin, AdminError};
+use controller::{Admin, AdminError, LogAccess};
 use engines::logs::SavedLogs;
 use engines::volumes::VolumeError;
 use fleet_types::api::{Change, Manner};
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::call::{Call, Outcome, Output};
 use super::error::Failure;
 use super::load::offload;
+use super::project_scope::shown;
 
 /// Maximum length of a deployment with all its files and secrets, in bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -25,9 +26,14 @@ const SAVED_LOGS_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// `GET /v1/internal/compose/projects`.
 pub(super) async fn projects(call: Call) -> Outcome {
-    let (mut all, scope) = (admin(&call)?.projects().await?, call.scope());
-    all.retain(|view| scope.as_ref().is_none_or(|scope| scope.0.contains_key(&view.name)));
-    Ok(call.json(&all))
+    let all = admin(&call)?.projects().await?;
+    let Some(scope) = call.scope() else { return Ok(call.json(&all)) };
+
+    let mut views = Vec::new();
+    for view in all.iter().filter(|view| scope.0.contains_key(&view.name)) {
+        views.push(shown(view, call.mask(Some(&view.name)).await?.as_ref())?);
+    }
+    Ok(call.json(&views))
 }
 
 /// `GET /v1/internal/compose/summary`.
@@ -42,7 +48,8 @@ pub(super) async fn project(mut call: Call) -> Outcome {
     if after.is_some() {
         call.permit = None; // it waits most of the time
     }
-    Ok(call.json(&admin(&call)?.project(call.required("Missing project name")?, after).await?))
+    let name = call.required("Missing project name")?;
+    call.project_json(Some(name), &admin(&call)?.project(name, after).await?).await
 }
 
 /// `PUT /v1/internal/compose/project/<name>`.
@@ -133,13 +140,16 @@ pub(super) async fn overview(call: Call) -> Outcome {
     offload::costly().await; // each answer looks at all containers or hosts
     Ok(match call.rest.as_str() {
         "fleet" => match (mirror.fleet().await?, call.scope()) {
-            (all, Some(scope)) => call.json(&scope.overview(all)),
+            (all, Some(scope)) => call.project_json(None, &scope.overview(all)).await?,
             (all, None) => call.json(&all),
         },
-        "project" => call.json(&mirror.project(&focus).await?),
+        "project" => {
+            call.project_json(Some(&focus.project), &mirror.project(&focus).await?).await?
+        }
         "differences" => {
             let version = number(&call, "version")?.unwrap_or_default();
-            call.json(&mirror.differences(&focus.project, version).await?)
+            let differences = mirror.differences(&focus.project, version).await?;
+            call.project_json(Some(&focus.project), &differences).await?
         }
         "hosts" => call.json(&mirror.hosts().await?),
         "host" => call.json(&mirror.host(&focus).await?),
@@ -160,16 +170,25 @@ async fn saved_logs(mut call: Call) -> Outcome {
     let query: LogQuery = serde_json::from_str(call.params.get("query").unwrap_or_default())
         .map_err(Failure::decode)?;
     let query = LogQuery { containers: Some(SAVED_LOGS_MAX), ..query };
-    if let Some(scope) = call.scope()
-        && !admin(&call)?.has_logs(&scope, &query.log_id).await?
-    {
-        call.require_all_projects()?;
-    }
+    let access = match call.scope() {
+        Some(scope) => admin(&call)?.log_access(&scope, &query.log_id).await?,
+        None => LogAccess::Whole,
+    };
+    let mask = match access {
+        LogAccess::Denied => call.require_all_projects().map(|()| None)?,
+        LogAccess::Masked(mask) => Some(mask),
+        LogAccess::Whole => None,
+    };
+    let sent = if mask.is_some() { query.without_search() } else { query.clone() };
+
     let reading = async {
-        let mut answers = SavedLogs::open(&*engines, host, &query).await?;
+        let mut answers = SavedLogs::open(&*engines, host, &sent).await?;
         let mut logs = Vec::new();
         while logs.len() < SAVED_LOGS_MAX {
-            let Some(log) = answers.receive().await? else { break };
+            let Some(mut log) = answers.receive().await? else { break };
+            if let Some(mask) = &mask {
+                mask.saved_log(&mut log, &query);
+            }
             logs.push(log);
         }
         Ok::<_, VolumeError>(logs)
@@ -182,7 +201,9 @@ async fn saved_logs(mut call: Call) -> Outcome {
 /// `GET /v1/internal/compose/hosts`.
 pub(super) async fn hosts(call: Call) -> Outcome {
     Ok(match (admin(&call)?.fleet().await?, call.scope()) {
-        (all, Some(scope)) => call.json(&scope.fleet(all)),
+        // A deployment takes its paths from this view, so the mask of another project must not change them.
+        (all, Some(scope)) if scope.deploys() => call.json(&scope.fleet(all)),
+        (all, Some(scope)) => call.project_json(None, &scope.fleet(all)).await?,
         (all, None) => call.json(&all),
     })
 }

@@ -23,6 +23,10 @@ fn project(call: &Call, level: Level) -> Result<String, Failure> {
 pub(super) async fn secrets(call: Call) -> Outcome {
     let has_values = call.params.has("values");
     let name = project(&call, if has_values { Level::Write } else { Level::Read })?;
+    if call.params.has("users") && !has_values {
+        return Ok(call.json(&Box::pin(admin(&call)?.secret_listing(&name)).await?));
+    }
+
     let secrets = admin(&call)?.secrets(&name).await?;
     Ok(call.json(&if has_values { secrets } else { secrets.without_values() }))
 }
@@ -37,7 +41,11 @@ pub(super) async fn change_secrets(mut call: Call) -> Outcome {
         .map_err(|_error| Failure::bad("The body is no command for secrets"))?;
 
     let outcomes = admin.change_secrets(&name, &change, &call.sender()).await?;
-    let command = if matches!(change, SecretChange::Set(_)) { "secret set" } else { "secret rm" };
+    let command = match change {
+        SecretChange::Set(_) => "secret set",
+        SecretChange::Add(_) => "secret cp",
+        SecretChange::Remove(_) => "secret rm",
+    };
     call.log_command(command, &outcomes.keys().cloned().collect::<Vec<_>>().join(" "));
     Ok(call.json(&outcomes))
 }
@@ -45,7 +53,7 @@ pub(super) async fn change_secrets(mut call: Call) -> Outcome {
 /// `GET /v1/internal/compose/images/<name>`.
 pub(super) async fn images(call: Call) -> Outcome {
     let name = project(&call, Level::Read)?;
-    Ok(call.json(&admin(&call)?.image_memory(&name).await?))
+    call.project_json(Some(&name), &admin(&call)?.image_memory(&name).await?).await
 }
 
 /// `PUT /v1/internal/compose/images/<name>`.

@@ -56,6 +56,11 @@ impl Takeover {
         Self(Arc::new(serve))
     }
 
+    /// Serves a connection that has not come through a listener.
+    pub fn serve(&self, socket: impl Socket) -> BoxFuture<'static, ()> {
+        self.0(Box::new(socket))
+    }
+
     /// The same, but it closes the connection when the future that `end` makes has ended.
     #[must_use]
     pub fn until(self, end: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static) -> Self {

@@ -222,6 +222,12 @@ impl Admin {
             let (mut state, _) = self.project_records(name).await?;
             deployment.config_files = state.projects.remove(name).unwrap_or_default().config_files;
         }
+        // A leader of an earlier release would delete their blobs.
+        if let Change::Up(deployment) = &mut change
+            && !self.client.supports(Feature::DeployedSecrets)
+        {
+            deployment.secrets.clear();
+        }
         self.carry_out(name, &change, manner, sender).await
     }
 
@@ -311,6 +317,7 @@ impl Admin {
             let mut accepted = Accepted { relocation, conversions, dns, ..Accepted::default() };
             accepted.revision = changed.project.revision;
             accepted.warnings = standby.warnings;
+            accepted.warnings.extend(command.review_secrets(&mut changed));
             if let Change::Up(deployment) = change {
                 command.review_deployment(deployment, &changed, &mut accepted)?;
                 accepted.templates =

@@ -5,6 +5,7 @@
 mod error;
 mod handle;
 mod memory;
+mod readers;
 mod renewed_networks;
 mod review;
 mod risks;
@@ -17,6 +18,7 @@ mod views;
 pub use error::AdminError;
 pub use handle::Admin;
 pub(crate) use memory::decoded;
+pub use readers::LogAccess;
 pub use sender::Sender;
 pub use snapshot::Spared;
 pub(crate) use unreachable::unreachable;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use client::{Raw, Record as _, Stored};
 use fleet_types::api::{Accepted, Change, Deployment};
+use fleet_types::deployed_secrets::{OlderSecrets, note_older_secrets};
 use fleet_types::secrets::Secrets;
-use fleet_types::{Project, State, keys, proxy_warnings};
+use fleet_types::{Project, State, keys, left_secret_warnings, proxy_warnings};
 use planner::commands::{Changed, LostVariables};
 
 use super::error::{AdminError, refuse};
@@ -97,6 +98,34 @@ impl<'a> Command<'a> {
         Ok(())
     }
 
+    /// Returns the warnings about secrets that go back or stay behind. An `up` also notes those that would go back with it.
+    pub(super) fn review_secrets(&self, changed: &mut Changed) -> Vec<String> {
+        let Changed { project: after, blobs, .. } = changed;
+        let blob = |id: &str| blobs.get(id).or(self.stored_blob(id));
+        let stored = self.secrets_of(self.project);
+        match (self.change, self.state.projects.get(self.project)) {
+            (Change::Rollback(_), Some(before)) => {
+                OlderSecrets::of_rollback(before, after, &stored, &blob).sentences().collect()
+            }
+            (Change::Up(deployment), _) => {
+                note_older_secrets(after, &stored, &blob);
+                // A confined sender learns nothing about other projects.
+                if self.sender.is_confined {
+                    return Vec::new();
+                }
+                left_secret_warnings(self.state, self.project, deployment, &|name| {
+                    self.secrets_of(name)
+                })
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn secrets_of(&self, project: &str) -> Secrets {
+        let stored = self.records.get(&format!("{}{project}", keys::SECRET));
+        stored.and_then(|stored| Secrets::decode(&stored.value.0).ok()).unwrap_or_default()
+    }
+
     fn proxy_warnings(&self, changed: &Changed) -> Vec<String> {
         proxy_warnings(self.state, (self.project, &changed.project), &|project, id| {
             if project == self.project {
@@ -127,9 +156,7 @@ impl<'a> Command<'a> {
 
     /// The command line of an earlier release doesn't fetch the secrets, and would deploy its own values.
     fn check_sender_knows_secrets(&self, deployment: &Deployment) -> Result<(), AdminError> {
-        let stored = self.records.get(&format!("{}{}", keys::SECRET, self.project));
-        let secrets = stored.and_then(|stored| Secrets::decode(&stored.value.0).ok());
-        let has_secrets = secrets.is_some_and(|all| !all.secrets.is_empty());
+        let has_secrets = !self.secrets_of(self.project).secrets.is_empty();
         if has_secrets && deployment.services.values().any(|own| own.service.variables.is_none()) {
             return refuse(format!(
                 "project {} has secrets in the cluster, which this release of the command line \

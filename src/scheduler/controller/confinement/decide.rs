@@ -9,9 +9,11 @@ use engines::images::{Mark, list};
 use fleet_types::confinement::{Access, Scope};
 use fleet_types::images::Reference;
 use fleet_types::labels::{COMPOSE_PROJECT, PROJECT};
+use fleet_types::mask::Mask;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use super::readers::Subject;
 use super::requests::{Kind, Listed};
 use super::review::{Review, builder, label};
 use crate::admin::{Admin, AdminError};
@@ -35,6 +37,16 @@ pub(super) type Result<T = ()> = std::result::Result<T, GateError>;
 
 pub(super) const PRIVILEGED: GateError = GateError::Denied("use exec --privileged");
 
+/// What the gate does with a request that the token may send.
+pub(super) enum Handling {
+    /// The token gets the Engine's answer.
+    Pass,
+    /// It gets that answer without secrets, because it only reads the project.
+    Rewrite(Subject, Mask),
+    /// It gets this in place of the Engine's answer, which would show other projects.
+    Answer(Value),
+}
+
 /// One Engine, as one connection of a token reaches it.
 pub(super) struct Guarded {
     pub(super) admin: Admin,
@@ -46,13 +58,16 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    /// Returns the answer if the Engine's own would show too much, and `None` if the request may go on.
-    pub(super) async fn decide(&self, request: &mut Listed) -> Result<Option<Value>> {
+    /// Says how a request is answered, unless the token may not send it.
+    pub(super) async fn decide(&self, request: &mut Listed) -> Result<Handling> {
         let name = &request.name;
         match request.kind {
             Kind::Version => {}
-            Kind::Container(access) => drop(self.container(name, access).await?),
-            Kind::InspectContainer => return self.inspect_container(name).await,
+            Kind::Container(subject) => {
+                let found = self.container(name, Access::Read).await?;
+                return self.read(label(&found, PROJECT), subject).await;
+            }
+            Kind::ChangeContainer => drop(self.container(name, Access::Write).await?),
             Kind::Download | Kind::Upload | Kind::Attach | Kind::CreateExec => {
                 self.enter(name).await?;
             }
@@ -60,25 +75,34 @@ impl Guarded {
             Kind::Exec => {
                 drop(self.container(&self.container_of_exec(name).await?, Access::Write).await?);
             }
-            Kind::Filtered => self.limit_filter(request)?,
-            Kind::Volume(access) => self.volume(name, access).await?,
-            Kind::UsersOfVolume => return self.users(request.filter("volume")).await.map(Some),
+            Kind::Filtered(subject) => {
+                return self.read(&self.limit_filter(request)?, subject).await;
+            }
+            Kind::InspectVolume => {
+                return self.read(&self.volume(name, Access::Read).await?, Subject::Volume).await;
+            }
+            Kind::RemoveVolume => drop(self.volume(name, Access::Write).await?),
+            Kind::UsersOfVolume => {
+                return self.users(request.filter("volume")).await.map(Handling::Answer);
+            }
             Kind::Network => {
                 let labels = self.engine.inspect_network(name, None).await?.labels;
-                let project = labels.and_then(|mut all| all.remove(COMPOSE_PROJECT));
-                self.require(&project.unwrap_or_default(), Access::Read, "network")?;
+                let project =
+                    labels.and_then(|mut all| all.remove(COMPOSE_PROJECT)).unwrap_or_default();
+                self.require(&project, Access::Read, "network")?;
+                return self.read(&project, Subject::Network).await;
             }
-            Kind::InspectImage => self.inspect_image(name).await?,
+            Kind::InspectImage => return self.inspect_image(name).await,
             _ if !self.scope.deploys() => {
                 return Err(GateError::Denied("work on images with \"read\""));
             }
             Kind::ListImages => {
                 let ids = list(&self.engine).await?.into_keys();
-                return Ok(Some(
+                return Ok(Handling::Answer(
                     ids.map(|id| json!(ImageSummary { id, ..Default::default() })).collect(),
                 ));
             }
-            Kind::AskRegistry => return Ok(None),
+            Kind::AskRegistry => return Ok(Handling::Pass),
             Kind::Pull => {
                 self.pull(request.parameter("fromImage"), request.parameter("tag")).await?;
             }
@@ -88,7 +112,7 @@ impl Guarded {
             }
             Kind::Unmark => self.unmark(name).await?,
         }
-        Ok(None)
+        Ok(Handling::Pass)
     }
 
     fn require(&self, project: &str, access: Access, what: &'static str) -> Result {
@@ -105,15 +129,12 @@ impl Guarded {
         Ok(Box::new(found))
     }
 
-    /// The settings of a container have secrets, so a token that only reads gets the state without them.
-    async fn inspect_container(&self, id: &str) -> Result<Option<Value>> {
-        let found = self.container(id, Access::Read).await?;
-        let sees_all = self.scope.allows(label(&found, PROJECT), Access::Write);
-        // A reader of the log needs this, because Engine 20.10 doesn't say whether it has frames.
-        let config = json!({ "Tty": found.config.and_then(|config| config.tty) });
-        let shown =
-            json!({ "Id": found.id, "Image": found.image, "State": found.state, "Config": config });
-        Ok((!sees_all).then_some(shown))
+    /// How the token gets an answer about a project that it may read.
+    async fn read(&self, project: &str, subject: Subject) -> Result<Handling> {
+        if self.scope.allows(project, Access::Write) {
+            return Ok(Handling::Pass);
+        }
+        Ok(Handling::Rewrite(subject, self.admin.mask(&[project]).await?))
     }
 
     pub(super) async fn enter(&self, id: &str) -> Result {
@@ -130,7 +151,8 @@ impl Guarded {
         exec.container_id.filter(|_| !is_privileged).ok_or(PRIVILEGED)
     }
 
-    fn limit_filter(&self, request: &mut Listed) -> Result {
+    /// Returns the project to which the request is limited.
+    fn limit_filter(&self, request: &mut Listed) -> Result<String> {
         let (label, kinds) = (request.filter("label").concat(), request.filter("type"));
         let project = label.strip_prefix(&format!("{COMPOSE_PROJECT}=")).unwrap_or_default();
         self.require(project, Access::Read, "list")?;
@@ -139,18 +161,23 @@ impl Guarded {
             filters["type"] = kinds.into();
         }
         request.parameters.insert("filters".to_owned(), filters.to_string());
-        Ok(())
+        Ok(project.to_owned())
     }
 
-    async fn volume(&self, name: &str, access: Access) -> Result {
+    /// Returns the project of a volume.
+    async fn volume(&self, name: &str, access: Access) -> Result<String> {
         let mut labels = self.engine.inspect_volume(name).await?.labels;
-        self.require(&labels.remove(COMPOSE_PROJECT).unwrap_or_default(), access, "volume")
+        let project = labels.remove(COMPOSE_PROJECT).unwrap_or_default();
+        self.require(&project, access, "volume")?;
+        Ok(project)
     }
 
     /// The ids of the containers that have a volume of the token.
     async fn users(&self, volumes: Vec<String>) -> Result<Value> {
         match volumes.as_slice() {
-            [one] if planner::commands::is_name(one) => self.volume(one, Access::Write).await?,
+            [one] if planner::commands::is_name(one) => {
+                drop(self.volume(one, Access::Write).await?)
+            }
             _ => return Err(GateError::Denied("list the containers of a host, or remove images")),
         }
         let filters = Some([("volume".to_owned(), volumes)].into());
@@ -159,10 +186,18 @@ impl Guarded {
         Ok(all.into_iter().map(|container| json!({ "Id": container.id })).collect())
     }
 
-    async fn inspect_image(&self, name: &str) -> Result {
+    async fn inspect_image(&self, name: &str) -> Result<Handling> {
         let found = self.engine.inspect_image(name, None::<InspectImageOptions>).await?;
         let (state, _) = self.admin.project_records("").await?;
-        builder(&state, &found).map_or(Ok(()), |owner| self.require(owner, Access::Read, "image"))
+        match builder(&state, &found) {
+            Some(owner) => {
+                self.require(owner, Access::Read, "image")?;
+                self.read(owner, Subject::Image).await
+            }
+            None if self.scope.deploys() => Ok(Handling::Pass),
+            // A build may have left secrets in the variables of any image.
+            None => Ok(Handling::Rewrite(Subject::Image, Mask::new(&[]))),
+        }
     }
 
     /// A pull moves a tag, and the next `up` of each project with that tag would follow it.

@@ -13,10 +13,13 @@ use engines::files::{self, Destination};
 use engines::tunnel::{Purpose, Relay, Socket, engine_client};
 use engines::volumes::{self, VolumeError, receive, send};
 use fleet_types::confinement::{Access, Scope};
-use futures::FutureExt as _;
-use http_body_util::{BodyExt as _, Either, Full, Limited};
-use hyper::body::Incoming;
-use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
+use fleet_types::mask::Mask;
+use fleet_types::saved_logs::{LogQuery, SavedLog};
+use futures::{FutureExt as _, TryStreamExt as _};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Either, Full, Limited, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, UPGRADE};
 use hyper::service::service_fn;
 use hyper::upgrade::{self, OnUpgrade};
 use hyper::{Method, Request, Response, StatusCode};
@@ -28,9 +31,10 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::sync::OnceCell;
 
 use super::answers::answered_by;
-use super::decide::{GateError, Guarded, PRIVILEGED, Result};
+use super::decide::{GateError, Guarded, Handling, PRIVILEGED, Result};
+use super::readers::{Subject, rewritten};
 use super::requests::{Kind, Listed};
-use crate::admin::{Admin, AdminError};
+use crate::admin::{Admin, AdminError, LogAccess};
 
 /// How much of a stream is buffered in each direction, and the maximum length of a request's head, in bytes.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -39,6 +43,8 @@ const EXEC_BYTES_MAX: usize = 256 << 10;
 const REGISTRY_LOGIN: &str = "x-registry-auth";
 
 type Body = Either<Incoming, Full<Bytes>>;
+/// The right side is an answer that is rewritten while it arrives.
+type AnswerBody = Either<Body, UnsyncBoxBody<Bytes, io::Error>>;
 /// The caller's connection and the Engine's, once both carry the streams of a process.
 type Upgrades = Mutex<Option<(OnUpgrade, OnUpgrade)>>;
 
@@ -105,13 +111,22 @@ impl Gate {
     /// An agent takes one request from a stream.
     async fn serve_agent(&self, host: &str, mut caller: DuplexStream) -> io::Result<()> {
         let request = receive(&mut caller).await?;
+        let mut masked = None;
         let is_allowed = match &request {
             volumes::Request::Files {
                 project,
                 request: files::Request::Receive(Destination::Store),
             } => self.scope.allows(project, Access::Write),
             volumes::Request::SavedLogs(query) => {
-                self.admin.has_logs(&self.scope, &query.log_id).await.map_err(io::Error::other)?
+                let access = self.admin.log_access(&self.scope, &query.log_id).await;
+                match access.map_err(io::Error::other)? {
+                    LogAccess::Denied => false,
+                    LogAccess::Whole => true,
+                    LogAccess::Masked(mask) => {
+                        masked = Some((query, mask));
+                        true
+                    }
+                }
             }
             // A subscriber can delay the starts.
             volumes::Request::Starts(interest) => {
@@ -122,6 +137,9 @@ impl Gate {
         let error = if is_allowed {
             match self.hosts.volumes(host).await {
                 Ok(mut agent) => {
+                    if let Some((query, mask)) = masked {
+                        return send_masked_logs(agent, caller, query, &mask).await;
+                    }
                     send(&mut agent, &request).await?;
                     return splice(caller, agent).await;
                 }
@@ -161,11 +179,12 @@ impl Gate {
         engine: &Guarded,
         mut request: Request<Incoming>,
         upgrades: &Upgrades,
-    ) -> Result<Response<Body>> {
+    ) -> Result<Response<AnswerBody>> {
         let unlisted = GateError::Denied("build, copy or push images, or manage a Docker Engine");
         let mut listed = Listed::find(request.method(), request.uri()).ok_or(unlisted)?;
-        if let Some(answer) = engine.decide(&mut listed).boxed().await? {
-            return Ok(Response::new(json_body(&answer)));
+        let handling = engine.decide(&mut listed).boxed().await?;
+        if let Handling::Answer(answer) = &handling {
+            return Ok(Response::new(Either::Left(json_body(answer))));
         }
 
         // The command line announces its commands, but a token may come with any other client.
@@ -183,27 +202,42 @@ impl Gate {
         // An error of the connection reaches the caller through the answer.
         self.tasks.spawn_until_shutdown(connection.with_upgrades().map(drop));
         let mut response = sender.send_request(request).await.map_err(io::Error::other)?;
+        if let Handling::Rewrite(subject, mask) = handling {
+            return Ok(for_reader(response, subject, mask));
+        }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             *upgrades.lock() = Some((caller, upgrade::on(&mut response)));
         }
-        Ok(response.map(Either::Left))
+        Ok(response.map(|body| Either::Left(Either::Left(body))))
     }
 }
 
-impl Admin {
-    /// Whether hosts save the logs of one of these projects under this id.
-    ///
-    /// # Errors
-    ///
-    /// If the store can't be reached.
-    pub async fn has_logs(&self, scope: &Scope, id: &str) -> std::result::Result<bool, AdminError> {
-        let (state, _) = self.project_records("").await?;
-        Ok(scope
-            .0
-            .keys()
-            .filter_map(|name| state.projects.get(name)?.log_id())
-            .any(|own| own == id))
+/// Passes the saved logs that a host sends on to a token that only reads.
+async fn send_masked_logs(
+    mut agent: impl Socket,
+    mut caller: DuplexStream,
+    query: &LogQuery,
+    mask: &Mask,
+) -> io::Result<()> {
+    send(&mut agent, &volumes::Request::SavedLogs(query.without_search())).await?;
+    loop {
+        let mut answer: volumes::Result<Option<SavedLog>> = receive(&mut agent).await?;
+        let Ok(Some(log)) = &mut answer else { return send(&mut caller, &answer).await };
+        mask.saved_log(log, query);
+        send(&mut caller, &answer).await?;
     }
+}
+
+/// The Engine's answer for a token that only reads.
+fn for_reader(response: Response<Incoming>, subject: Subject, mask: Mask) -> Response<AnswerBody> {
+    let (mut head, body) = response.into_parts();
+    head.headers.remove(CONTENT_LENGTH);
+    let subject = if head.status.is_success() { subject } else { Subject::Refusal };
+    let parts = rewritten(body.into_data_stream().map_err(io::Error::other), subject, mask);
+    Response::from_parts(
+        head,
+        Either::Right(StreamBody::new(parts.map_ok(Frame::data)).boxed_unsync()),
+    )
 }
 
 /// Writes the request for the Engine. That also reads parameters from a body, and the fields of JSON in any case of
@@ -242,7 +276,7 @@ fn json_body(value: &Value) -> Body {
 }
 
 /// An error in the form of an Engine.
-fn failure(error: GateError) -> Response<Body> {
+fn failure(error: GateError) -> Response<AnswerBody> {
     let (status, message) = match error {
         GateError::Engine(DockerResponseServerError { status_code, message }) => {
             (status_code, message)
@@ -252,7 +286,7 @@ fn failure(error: GateError) -> Response<Body> {
         | GateError::Admin(AdminError::Forbidden(_)) => (403, error.to_string()),
         _ => (502, error.to_string()),
     };
-    let mut response = Response::new(json_body(&json!({ "message": message })));
+    let mut response = Response::new(Either::Left(json_body(&json!({ "message": message }))));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     response
 }

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use fleet_types::confinement::Access::{self, Read, Write};
 use fleet_types::images::Reference;
 use hyper::{Method, Uri};
 use reqwest::Url;
+
+use super::readers::Subject;
 
 /// What has to be checked for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Version,
-    /// It needs this access to the container's project.
-    Container(Access),
-    InspectContainer,
+    /// It asks about a container.
+    Container(Subject),
+    ChangeContainer,
     /// These four reach into a container.
     Download,
     Upload,
@@ -22,8 +23,9 @@ pub(super) enum Kind {
     StartExec,
     Exec,
     /// A list or a stream that a filter limits to a project.
-    Filtered,
-    Volume(Access),
+    Filtered(Subject),
+    InspectVolume,
+    RemoveVolume,
     UsersOfVolume,
     Network,
     InspectImage,
@@ -37,23 +39,23 @@ pub(super) enum Kind {
 /// The method, the path with `*` for a name, and the parameters.
 const ALLOWED: [(&str, &str, &str, Kind); 30] = [
     ("GET", "/version", "", Kind::Version),
-    ("GET", "/events", "filters since until", Kind::Filtered),
+    ("GET", "/events", "filters since until", Kind::Filtered(Subject::Events)),
     ("GET", "/containers/json", "all filters size", Kind::UsersOfVolume),
-    ("GET", "/containers/*/json", "", Kind::InspectContainer),
+    ("GET", "/containers/*/json", "", Kind::Container(Subject::Container)),
     (
         "GET",
         "/containers/*/logs",
         "follow since stderr stdout tail timestamps until",
-        Kind::Container(Read),
+        Kind::Container(Subject::Log),
     ),
-    ("GET", "/containers/*/top", "", Kind::Container(Read)),
-    ("POST", "/containers/*/wait", "condition", Kind::Container(Read)),
-    ("POST", "/containers/*/start", "", Kind::Container(Write)),
-    ("POST", "/containers/*/kill", "signal", Kind::Container(Write)),
-    ("POST", "/containers/*/pause", "", Kind::Container(Write)),
-    ("POST", "/containers/*/unpause", "", Kind::Container(Write)),
-    ("POST", "/containers/*/resize", "h w", Kind::Container(Write)),
-    ("DELETE", "/containers/*", "force link v", Kind::Container(Write)),
+    ("GET", "/containers/*/top", "", Kind::Container(Subject::Processes)),
+    ("POST", "/containers/*/wait", "condition", Kind::Container(Subject::Exit)),
+    ("POST", "/containers/*/start", "", Kind::ChangeContainer),
+    ("POST", "/containers/*/kill", "signal", Kind::ChangeContainer),
+    ("POST", "/containers/*/pause", "", Kind::ChangeContainer),
+    ("POST", "/containers/*/unpause", "", Kind::ChangeContainer),
+    ("POST", "/containers/*/resize", "h w", Kind::ChangeContainer),
+    ("DELETE", "/containers/*", "force link v", Kind::ChangeContainer),
     ("GET HEAD", "/containers/*/archive", "path", Kind::Download),
     ("PUT", "/containers/*/archive", "copyUIDGID noOverwriteDirNonDir path", Kind::Upload),
     ("POST", "/containers/*/attach", "detachKeys stderr stdin stdout stream", Kind::Attach),
@@ -61,9 +63,9 @@ const ALLOWED: [(&str, &str, &str, Kind); 30] = [
     ("POST", "/exec/*/start", "", Kind::StartExec),
     ("POST", "/exec/*/resize", "h w", Kind::Exec),
     ("GET", "/exec/*/json", "", Kind::Exec),
-    ("GET", "/volumes", "filters", Kind::Filtered),
-    ("GET", "/volumes/*", "", Kind::Volume(Read)),
-    ("DELETE", "/volumes/*", "", Kind::Volume(Write)),
+    ("GET", "/volumes", "filters", Kind::Filtered(Subject::Volumes)),
+    ("GET", "/volumes/*", "", Kind::InspectVolume),
+    ("DELETE", "/volumes/*", "", Kind::RemoveVolume),
     ("GET", "/networks/*", "", Kind::Network),
     ("GET", "/images/json", "all digests", Kind::ListImages),
     ("GET", "/images/*/json", "", Kind::InspectImage),
@@ -72,6 +74,11 @@ const ALLOWED: [(&str, &str, &str, Kind); 30] = [
     ("POST", "/images/*/tag", "repo tag", Kind::Mark),
     ("DELETE", "/images/*", "noprune", Kind::Unmark),
 ];
+
+/// The method and the path of each request that the gate may pass on, with `*` for a name.
+pub fn engine_requests() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ALLOWED.iter().flat_map(|(methods, path, ..)| methods.split(' ').map(|method| (method, *path)))
+}
 
 /// A request that is on the list.
 #[derive(Debug)]
@@ -181,6 +188,9 @@ mod tests {
     fn the_engine_gets_only_what_was_checked() {
         let pull = find("POST /v1.47/images/create?fromImage=a&fromImage=b&fromSrc=&tag=1;repo=c");
         assert_eq!(pull.unwrap().target(), "/v1.47/images/create?fromImage=a&tag=1%3Brepo%3Dc");
-        assert_eq!(find("GET /images/../containers/ID/json").unwrap().kind, Kind::InspectContainer);
+        assert_eq!(
+            find("GET /images/../containers/ID/json").unwrap().kind,
+            Kind::Container(Subject::Container)
+        );
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Draft<'a> {
     pub(super) template: Template,
     /// The request's `HostConfig`.
     pub(super) host: Map<String, Value>,
+    /// The secrets that it has used so far. Routes note theirs while they borrow the draft.
+    pub(super) used_secrets: std::cell::RefCell<fleet_types::secrets::Secrets>,
     /// What the services share: networks, volumes and warnings.
     pub(super) whole: &'a mut Translated,
 }
@@ -78,6 +80,7 @@ impl<'a> Draft<'a> {
             record,
             template,
             host,
+            used_secrets: std::cell::RefCell::default(),
             whole,
         }
     }

@@ -198,6 +198,7 @@ impl Draft<'_> {
         if !secret.file.is_empty() {
             return self.route_file(key, &secret.file);
         }
+        self.note_variable(&secret.environment);
         let value = self.project.environment.get(&secret.environment).cloned();
         value
             .map(String::into_bytes)

@@ -40,6 +40,7 @@ mod tests;
 mod unsupported;
 mod update;
 mod upkeep;
+mod used_secrets;
 
 pub(crate) use binds::{is_kept, relative_name};
 pub use copies::own_volumes;

@@ -136,6 +136,7 @@ impl Draft<'_> {
         self.add_upkeep()?;
         self.add_primary()?;
         self.add_pre_start()?;
+        self.add_used_secrets();
         self.template.request.insert("HostConfig".to_owned(), self.host.clone().into());
         self.add_copy_names()?;
         self.find_placeholders();

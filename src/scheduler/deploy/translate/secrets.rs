@@ -137,6 +137,7 @@ impl Draft<'_> {
                 "the cluster has no secret {name} for this project; store it with \"portolan secret set -p \
                  {project} {name} <FILE\""
             );
+            self.note_stored(name);
             let secret = self.project.stored_secrets.0.get(name);
             return secret
                 .map(|secret| secret.value.clone())
@@ -149,6 +150,7 @@ impl Draft<'_> {
         let why = format!(
             "the variable {variable} is not set; export it, add it to .env, or store it with \"portolan secret set\""
         );
+        self.note_variable(variable);
         let value = self.project.environment.get(variable);
         value.map(|value| value.clone().into_bytes()).ok_or_else(|| self.refuse_top(key, &why))
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::{Change, Definition, Deployment};
+use fleet_types::deployed_secrets::BLOB_ID_PREFIX;
 use fleet_types::ingress::{Route, Tls, check_claims, inspect};
 use fleet_types::limits::{
     CONTAINERS_A_PROJECT_MAX, COPIES_WITH_VOLUMES_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX,
@@ -301,7 +302,8 @@ fn up(
                 let (restarted, recreated) =
                     old.as_ref().map_or((0, 0), |service| (service.restarted, service.recreated));
                 let routes = with_blobs(&service.routes, deployment, &project.salt, &mut blobs)?;
-                Service { routes, template, credentials, restarted, recreated, ..service }
+                let secrets = with_secrets(name, deployment, &project.salt, &mut blobs)?;
+                Service { routes, template, credentials, secrets, restarted, recreated, ..service }
             }
         };
         if let Some(old) = &old {
@@ -346,6 +348,23 @@ fn runs_as(old: &Service, new: &Service) -> bool {
     old.goal == Goal::Running
         && (&old.template, old.recreated) == (&new.template, new.recreated)
         && old.replicas >= new.replicas
+}
+
+/// Adds the secrets that a service has used to the blobs, and returns their id.
+fn with_secrets(
+    service: &str,
+    deployment: &Deployment,
+    salt: &str,
+    blobs: &mut BTreeMap<String, Raw>,
+) -> Result<Option<String>, Refusal> {
+    let Some(raw) = deployment.secrets.get(service).map(Raw::of) else { return Ok(None) };
+    if raw.0.len() > TEMPLATE_BYTES_MAX {
+        return refuse(format!("the secrets of {service} may have {TEMPLATE_BYTES_MAX} bytes"));
+    }
+
+    let id = format!("{BLOB_ID_PREFIX}{}", blob_id(salt, &raw));
+    blobs.insert(id.clone(), raw);
+    Ok(Some(id))
 }
 
 /// Adds the own certificates and the users of routes to the blobs, and returns the routes with their ids.

@@ -60,6 +60,7 @@ pub fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
     let essence = |service: &Service| Service {
         image: Image::default(),
         credentials: None,
+        secrets: None,
         variables: None,
         // Earlier releases don't set this, and the template has the hook.
         has_pre_stop: false,

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
+use fleet_types::deployed_secrets::OlderSecrets;
 use fleet_types::{Goal, KeptServices, OnFailure, Service, Setback, Standing, Version, WhyKept};
 
 use super::draft::Draft;
@@ -36,6 +37,7 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
     };
     let mut record = view.project.clone();
     let fates = fates(view, failed);
+    let mut older_secrets = OlderSecrets::default();
     for (&name, _) in fates.iter().filter(|(_, kept)| kept.is_none()) {
         let Some(service) = services.get(name) else { continue };
         let Some(previous) = service.previous.as_deref() else { continue };
@@ -55,16 +57,20 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
                 why: why.to_string(),
                 has_gone_on: false,
                 last_lines,
+                older_secrets: previous.older_secrets.clone(),
             }),
+            older_secrets: BTreeSet::new(),
             ..previous.clone()
         };
         restored.keep_count(service);
+        older_secrets.add(name, &previous.older_secrets);
         record.services.insert(name.to_owned(), restored);
         draft.log(Action::RollBack, name, (name, ""), &Cause::Failed(why.clone()));
     }
     if let Some(version) = record.history.last_mut() {
         note_kept(version, &fates);
-        version.failure = Some(format!("{}{}", Cause::RolledBack(why), version.kept));
+        version.failure =
+            Some(format!("{}{}{older_secrets}", Cause::RolledBack(why), version.kept));
     }
     record.end_releases();
     draft.mark_busy();
@@ -178,7 +184,7 @@ pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
                 revision: project.revision,
                 why: why.to_string(),
                 has_gone_on: true,
-                last_lines: Vec::new(),
+                ..Setback::default()
             });
         }
         if let Some(version) = record.history.last_mut() {

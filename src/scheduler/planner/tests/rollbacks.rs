@@ -1,7 +1,10 @@
 //! Which version `rollback` chooses, and what it says.
 
+use fleet_types::Project;
 use fleet_types::api::Change;
+use fleet_types::deployed_secrets::{BLOB_ID_PREFIX, note_older_secrets};
 use fleet_types::outcome::{DeploymentState, Obstacle, Outcome};
+use fleet_types::secrets::Secrets;
 use serde_json::{Value, json};
 
 use crate::commands::rollback_effects;
@@ -88,6 +91,28 @@ fn a_rollback_names_all_that_it_removes() {
         "remove mount of data: version 1 doesn't mount this volume in web; its data stays",
     ];
     assert_eq!(roll_back(&mut fleet), expected);
+}
+
+#[test]
+fn a_failed_update_names_the_secrets_that_go_back_with_it() {
+    let mut fleet = Fleet::new(1);
+    for (version, value) in [(1, "YQ=="), (2, "Yg==")] {
+        let mut change = json!(Fleet::deployment(&web(version)));
+        change["up"]["secrets"] =
+            json!({"web": {"secrets": {"KEY": {"value": value}, "SAME": {}}}});
+        fleet.settle();
+        fleet.submit(&serde_json::from_value(change).unwrap());
+    }
+    let project = fleet.state.projects.get_mut("p").unwrap();
+    note_older_secrets(project, &Secrets::default(), &|id| fleet.blobs.get(id));
+    fleet.fail("p-web-1");
+    fleet.settle();
+
+    let Project { history, services, kept_blobs, .. } = fleet.project();
+    let failure = history[1].failure.as_ref().unwrap();
+    assert!(failure.ends_with("; the secret KEY goes back to an older value in web"), "{failure}");
+    assert!(services["web"].setback.as_ref().unwrap().older_secrets.iter().eq(["KEY"]));
+    assert_eq!(kept_blobs.iter().filter(|id| id.starts_with(BLOB_ID_PREFIX)).count(), 2);
 }
 
 #[test]

@@ -25,6 +25,11 @@ impl Scope {
         self.0.get(project).is_some_and(|access| *access >= wanted)
     }
 
+    /// The projects that the token only reads, so that it may see none of their secrets.
+    pub fn only_read(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|(_, access)| **access == Access::Read).map(|(name, _)| name.as_str())
+    }
+
     /// Whether the token may deploy any project.
     pub fn deploys(&self) -> bool {
         self.0.values().any(|access| *access == Access::Write)

@@ -190,6 +190,12 @@ pub struct Service {
     pub template: String,
     /// The id of the registry's credentials.
     pub credentials: Option<String>,
+    /// The id of the blob with the [secrets that it was deployed with](crate::deployed_secrets), if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secrets: Option<String>,
+    /// Only in [`Self::previous`]: the secrets that get an older value if the update goes back to it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub older_secrets: BTreeSet<String>,
     /// The read-only paths that a rollback has brought back, and that don't follow their originals.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub held_files: BTreeSet<String>,
@@ -232,8 +238,10 @@ impl Service {
     pub fn blobs(&self) -> impl Iterator<Item = &str> {
         let both = [self].into_iter().chain(self.previous.as_deref());
         let of_routes = both.clone().flat_map(|service| &service.routes).flat_map(Route::blobs);
-        let own = both
-            .flat_map(|service| [Some(service.template.as_str()), service.credentials.as_deref()]);
+        let own = both.flat_map(|service| {
+            let Self { template, credentials, secrets, .. } = service;
+            [Some(template.as_str()), credentials.as_deref(), secrets.as_deref()]
+        });
         own.chain(of_routes).flatten()
     }
 

@@ -1,6 +1,6 @@
 //! How the copies of a service are replaced, and the versions of a project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +65,9 @@ pub struct Setback {
     /// The end of the log of a container that has failed, and that the rollback has removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<String>,
+    /// The secrets to which the rollback has given an older value.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub older_secrets: BTreeSet<String>,
 }
 
 /// What a container has to show before others may follow it. Its host checks that, so the leader needs no clock.

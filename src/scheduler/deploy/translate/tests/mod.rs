@@ -14,3 +14,4 @@ mod shared_volumes;
 mod standby;
 mod swarm;
 mod template;
+mod used_secrets;
