@@ -141,6 +141,11 @@ pub(super) const CRATES: &[Crate] = &[
         layers: &[],
     },
     Crate {
+        folder: "src/scheduler/ingress",
+        may_use: &["base", "client", "engines", "fleet-types", "planner"],
+        layers: &[],
+    },
+    Crate {
         folder: "src/scheduler/controller",
         may_use: &[
             "backup-planner",
@@ -149,6 +154,7 @@ pub(super) const CRATES: &[Crate] = &[
             "engines",
             "fleet-types",
             "forecast",
+            "ingress",
             "overlay",
             "planner",
             "units",

@@ -24,8 +24,6 @@ pub mod backups;
 pub mod confinement;
 mod differences;
 mod files;
-pub mod ingress;
-mod internet;
 mod leader;
 mod networks;
 pub mod overview;
@@ -36,7 +34,6 @@ mod standby_status_tests;
 mod store;
 mod volumes;
 mod what_if;
-mod zones;
 
 pub use admin::{Admin, AdminError, LogAccess, Sender, Spared};
 pub use leader::Leader;

@@ -8,8 +8,6 @@ use fleet_types::what_if::{Effect, Forecast, Harm, Target};
 use fleet_types::{Standing, State};
 use forecast::{Advisor, Site, cost_of_loss, effects_of_loss, unready_containers};
 
-use crate::ingress;
-
 /// For how many containers one answer makes plans. It then takes a few seconds of a processor.
 const CONTAINERS_MAX: usize = 100_000;
 /// Maximum number of hosts in one answer.
@@ -149,5 +147,99 @@ fn remedy_for_only_entry(state: &State) -> &'static str {
         "portolan ingress set --entry-hosts servers"
     } else {
         "a second entry host; \"portolan ingress ls\" says why the other servers are none"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::Raw;
+    use fleet_types::ingress::Zone;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Three servers that are entry hosts of the name `a.b`. h1 is its home.
+    fn servers() -> State {
+        let mut state = State::default();
+        let route = json!({"host": "a.b", "network": "n", "target": "web.n", "port": 80});
+        let mut records = vec![
+            (
+                "project/shop".to_owned(),
+                json!({"home": "h1", "services": {"web": {"routes": [route]}}}),
+            ),
+            ("ingress/settings".to_owned(), json!({"servers_are_entries": true})),
+        ];
+        for number in 1..=3 {
+            let host = format!("h{number}");
+            records.push((
+                format!("host/{host}"),
+                json!({"id": host, "address": format!("1.2.3.{number}")}),
+            ));
+            records.push((format!("live/{host}"), json!({})));
+            state.servers.insert(host);
+        }
+        for (key, record) in records {
+            state.apply(&key, Some((&Raw::of(&record), 1)));
+        }
+        state
+    }
+
+    fn with_zone() -> State {
+        let mut state = servers();
+        state
+            .ingress
+            .zones
+            .insert("a.b".to_owned(), Zone { keeps_addresses: true, ..Zone::default() });
+        state
+    }
+
+    #[test]
+    fn the_forecast_for_a_site_depends_on_its_hosts_its_zone_and_the_quorum() {
+        let effects = |state: State, working: usize| {
+            let voters: BTreeMap<_, _> =
+                (1..=3).map(|number| (format!("h{number}"), number <= working)).collect();
+            let all =
+                forecast(state, &voters, Some("h1"), &Blobs::default()).hosts.remove("h1").unwrap();
+            all.into_iter()
+                .map(|effect| (effect.target, effect.harm, effect.remedy.unwrap_or_default()))
+                .collect::<Vec<_>>()
+        };
+        let site = |harm, remedy: &str| (Target::Site, harm, remedy.to_owned());
+        assert_eq!(effects(with_zone(), 3), [site(Harm::Pauses, "")]);
+        assert_eq!(
+            effects(servers(), 3),
+            [site(Harm::Stops, "portolan ingress dns add --provider NAME --addresses ZONE")]
+        );
+
+        let mut at_home = servers();
+        at_home.ingress.settings = None;
+        assert_eq!(
+            effects(at_home, 3),
+            [site(Harm::Stops, "portolan ingress set --entry-hosts servers")]
+        );
+
+        let without_quorum = effects(with_zone(), 2);
+        assert_eq!(
+            (without_quorum[0].0, &without_quorum[1]),
+            (Target::Quorum, &site(Harm::Stops, ""))
+        );
+    }
+
+    #[test]
+    fn up_names_a_site_with_one_entry_host_and_the_advice_gives_it_a_second() {
+        let mut state = servers();
+        let project = state.projects.keys().next().unwrap().clone();
+        assert_eq!(sites_with_one_entry(&state, &project), []);
+
+        state.servers = ["h1".to_owned()].into();
+        let site = sites_with_one_entry(&state, &project).remove(0);
+        assert_eq!(site.host, "h1");
+        assert_eq!(site.remedy, "portolan node label HOST ingress=yes, for two hosts");
+
+        for host in ["h1", "h2"] {
+            let settings = state.settings.entry(host.to_owned()).or_default();
+            settings.labels.insert("ingress".to_owned(), "yes".to_owned());
+        }
+        assert_eq!(sites_with_one_entry(&state, &project), []);
     }
 }

@@ -1,7 +1,9 @@
 //! Why a server has not carried out a command.
 
 use base::model::Unavailable;
+use client::StoreError;
 use fleet_types::confinement::Forbidden;
+use ingress::CommandError;
 use overlay::DirectoryError;
 use planner::commands::Refusal;
 
@@ -27,6 +29,22 @@ impl From<DirectoryError> for AdminError {
         match error {
             DirectoryError::Refused(why) => Self::Refused(why),
             DirectoryError::Unavailable(error) => error.into(),
+        }
+    }
+}
+
+impl From<StoreError> for AdminError {
+    fn from(error: StoreError) -> Self {
+        CommandError::from(error).into()
+    }
+}
+
+impl From<CommandError> for AdminError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::NotFound(what) => Self::NotFound(what),
+            CommandError::Refused(why) => Self::Refused(why),
+            CommandError::Unavailable(error) => error.into(),
         }
     }
 }

@@ -38,7 +38,7 @@ use super::sender::Sender;
 use super::views;
 use crate::confinement::Review;
 use crate::project_store::{note_external_volumes, remove_left_keys};
-use crate::{ingress, networks, store};
+use crate::{networks, store};
 
 /// How often a command begins anew if others change the same record at the same moment.
 pub(super) const ATTEMPTS_MAX: usize = 20;
@@ -307,7 +307,7 @@ impl Admin {
             if let Some(relocation) = &mut relocation {
                 add_other_projects(&state, name, relocation, blob_of);
             }
-            self.check_route_options(&state, name, &changed.project)?;
+            self.for_ingress().check_route_options(&state, name, &changed.project)?;
             changed.project.timeout = timeout;
             let standby = self.command_standby(&state, (name, &changed), change, &blob)?;
             let command =

@@ -4,6 +4,7 @@
 
 mod error;
 mod handle;
+mod ingress;
 mod memory;
 mod readers;
 mod renewed_networks;

@@ -4,8 +4,6 @@ use fleet_types::outcome::{ClosedPort, Unreachable};
 use fleet_types::{Project, Standing, State};
 use overlay::service_id;
 
-use crate::ingress;
-
 /// The leader and a client's view both use this, so that they come to the same outcome.
 pub(crate) fn unreachable(state: &State, name: &str, project: &Project) -> Unreachable {
     let mut ports = Vec::new();

@@ -8,7 +8,7 @@ use fleet_types::saved_logs::LogSources;
 use fleet_types::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
 use super::unreachable::unreachable;
-use crate::{alerts, ingress};
+use crate::alerts;
 
 /// A project without its containers.
 pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectView> {

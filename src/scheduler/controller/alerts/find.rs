@@ -36,7 +36,6 @@ use fleet_types::{Problem, Standing, State};
 use super::cause::Cause;
 use super::records::{Alert, Kind, Subject};
 use super::{keyspaces, services, standbys};
-use crate::ingress;
 
 /// How long a problem that is certain waits for others, with which it shares a message.
 pub(super) const BRIEFLY: Duration = Duration::from_secs(2);

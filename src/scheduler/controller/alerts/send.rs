@@ -4,13 +4,13 @@ use std::error::Error;
 use std::time::Duration;
 
 use base::time;
+use ingress::internet;
 use reqwest::redirect::Policy;
 use reqwest::{StatusCode, Url};
 
 use super::find::one_line;
 use super::forms::{Request, request};
 use super::records::{Form, Message, Webhook};
-use crate::internet;
 
 /// How long a webhook may take to answer.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);

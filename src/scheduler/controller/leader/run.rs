@@ -15,6 +15,7 @@ use fleet_types::api::Action;
 use fleet_types::limits::{LEASE_TTL, LOSS_STEP, RETRY_PAUSE};
 use fleet_types::{Loss, Summary, Usage, keys};
 use futures::future::BoxFuture;
+use ingress::Lead;
 use planner::standby::{Facts, Step};
 use planner::{Plan, Slowdown, check, find_losses, plan};
 use tokio::sync::watch;
@@ -30,7 +31,6 @@ use super::outcomes::Outcomes;
 use super::spare_images::SpareImages;
 use super::timers::Timers;
 use crate::admin::Admin;
-use crate::ingress::Lead;
 use crate::sample_feed::SampleFeed;
 use crate::store;
 
@@ -161,7 +161,11 @@ impl<'a> Term<'a> {
     fn new(leader: &'a Leader, leadership: Leadership<Raw>) -> Self {
         Self {
             leader,
-            ingress: Lead::new(leader.admin.clone(), leadership.guard(), leader.engines.clone()),
+            ingress: Lead::new(
+                leader.admin.for_ingress(),
+                leadership.guard(),
+                leader.engines.clone(),
+            ),
             leadership,
             all: store::records(&leader.admin.client, ""),
             mirror: Mirror::new(&leader.admin.client),

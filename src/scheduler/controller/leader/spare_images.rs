@@ -159,7 +159,7 @@ fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
             }
         }
     }
-    for image in crate::ingress::proxy_images(state).into_iter().filter(runs) {
+    for image in ingress::proxy_images(state).into_iter().filter(runs) {
         let host = image.source.clone();
         let need = needs.entry(image.id.clone()).or_insert(Need { image, ..Need::default() });
         if is_up(&host) {

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::views;
 use crate::admin::{Admin, AdminError};
 use crate::sample_feed::SampleFeed;
-use crate::{admin, differences, ingress, store};
+use crate::{admin, differences, store};
 
 /// The copy is dropped when nobody has asked for so long.
 const IDLE_MAX: Duration = Duration::from_mins(5);

@@ -1,4 +1,4 @@
-//! The proxy of an entry host. `controller::ingress` decides what it serves.
+//! The proxy of an entry host. The crate `ingress` decides what it serves.
 //!
 //! `host` follows the routes and keys in the store, `folder` writes one file for each, `container` runs Caddy, and
 //! `caddy` has its configuration. Without the store, an entry host serves what it has.

@@ -1,4 +1,4 @@
-//! The routes of `x-ingress`, and the records of certificates. `controller::ingress` explains the whole.
+//! The routes of `x-ingress`, and the records of certificates. The crate `ingress` explains the whole.
 //!
 //! `route` and `options` have the rules for routes, `records` and `stored` the stored format, `schedule` the times of
 //! orders, `zone` and `advice` what concerns DNS, and `x509` reads certificates.

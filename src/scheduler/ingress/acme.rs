@@ -38,7 +38,7 @@ const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
 
 /// What the work for a name needs.
 #[derive(Clone)]
-pub(super) struct Job {
+pub(crate) struct Job {
     pub client: Client,
     /// The condition that the leadership lasts.
     pub guard: Operation,
@@ -51,13 +51,13 @@ pub(super) struct Job {
 
 impl Job {
     /// Changes the name's record.
-    pub(super) async fn update<R>(&self, change: impl Fn(&mut Name) -> R) -> Result<R, StoreError> {
+    pub(crate) async fn update<R>(&self, change: impl Fn(&mut Name) -> R) -> Result<R, StoreError> {
         let names = store::records::<Name>(&self.client, NAME);
         names.update(&self.host, std::slice::from_ref(&self.guard), |name| Ok(change(name))).await
     }
 
     /// Makes one attempt, if the store says that one is due.
-    pub(super) async fn obtain(&self) -> Result<(), StoreError> {
+    pub(crate) async fn obtain(&self) -> Result<(), StoreError> {
         let (host, directory, now) = (&self.host, &self.settings.directory, wall_seconds());
         let begin = |name: &mut Name| {
             (name.due_at(directory) <= now).then(|| {
@@ -242,7 +242,7 @@ impl Job {
     }
 
     /// Moves the renewal to the time that the authority suggests, as before it revokes certificates.
-    pub(super) async fn ask_for_advice(&self, mut issued: Issued) -> Result<(), StoreError> {
+    pub(crate) async fn ask_for_advice(&self, mut issued: Issued) -> Result<(), StoreError> {
         let (Ok(authority), Ok(facts)) =
             (Authority::new(&self.settings).await, inspect(&issued.bundle, &self.host))
         else {

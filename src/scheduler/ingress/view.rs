@@ -20,7 +20,7 @@ use super::entries::{
 /// How long before its end `status` names a certificate, at most.
 const WARNING_SECONDS: u64 = 14 * DAY;
 
-pub(crate) fn view(state: &State, now: u64) -> IngressView {
+pub fn view(state: &State, now: u64) -> IngressView {
     let (sites, mut routes, mut entry_hosts) = (sites(state), Vec::new(), BTreeSet::new());
     for (name, site) in &sites {
         entry_hosts.extend(site.hosts().into_iter().cloned());
@@ -100,7 +100,7 @@ fn name_view(state: &State, name: &str, site: &Site) -> NameView {
 }
 
 /// What DNS needs for the host names of one project, or of all.
-pub(crate) fn names(state: &State, project: Option<&str>) -> BTreeMap<String, NameView> {
+pub fn names(state: &State, project: Option<&str>) -> BTreeMap<String, NameView> {
     if project
         .and_then(|name| state.projects.get(name))
         .is_some_and(|own| own.routes().next().is_none())
@@ -115,7 +115,7 @@ pub(crate) fn names(state: &State, project: Option<&str>) -> BTreeMap<String, Na
 }
 
 /// What is wrong with the entry hosts and the names.
-pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
+pub fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
     let (sites, mut problems) = (sites(state), Vec::new());
     for host in sites.values().flat_map(|site| &site.chosen).collect::<BTreeSet<_>>() {
         problems.extend(of_entry_host(state, host));
@@ -152,7 +152,7 @@ pub(crate) fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
 }
 
 /// The host names that some or all visitors can't reach, each with the first cause.
-pub(crate) fn outages(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
+pub fn outages(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
     let outage = |name: &String, site: &Site| {
         if site.hosts().is_empty() {
             return Some(IngressProblem::NoEntry { name: name.clone() });
@@ -265,7 +265,7 @@ fn of_entry_host(state: &State, host: &str) -> Option<IngressProblem> {
 
 /// The routes of a project that don't answer yet. One entry host is enough, so that a deployment doesn't fail
 /// while another one is down.
-pub(crate) fn unserved(state: &State, name: &str, project: &Project) -> Vec<UnservedRoute> {
+pub fn unserved(state: &State, name: &str, project: &Project) -> Vec<UnservedRoute> {
     if project.routes().next().is_none() {
         return Vec::new();
     }
@@ -335,7 +335,7 @@ fn of_order(
 }
 
 /// The host names whose certificates are near their end, each with that problem.
-pub(crate) fn endings(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
+pub fn endings(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
     let none = Name::default();
     let of = |(name, site): (String, Site)| {
         let problem = ending(&name, &site, state.ingress.names.get(&name).unwrap_or(&none), now)?;

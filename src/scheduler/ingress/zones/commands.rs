@@ -16,7 +16,8 @@ use tokio::time::timeout;
 
 use super::cloudflare::Cloudflare;
 use super::editor::{Data, Editor, ZoneError, without_key};
-use crate::admin::{Admin, AdminError};
+use crate::error::CommandError;
+use crate::server::Server;
 use crate::store;
 
 const ZONES_MAX: usize = 200;
@@ -32,40 +33,41 @@ const CLOUDFLARE_TTL_MIN: u32 = 30;
 /// How long Cloudflare may take to name the id of a zone.
 const SEARCH_MAX: Duration = Duration::from_secs(30);
 
-type Result<T = ()> = std::result::Result<T, AdminError>;
+type Result<T = ()> = std::result::Result<T, CommandError>;
 
-impl Admin {
-    pub(crate) async fn change_zones(&self, change: &ZoneChange) -> Result {
-        let state = self.state().await?;
+impl Server {
+    pub(crate) async fn change_zones(&self, state: &State, change: &ZoneChange) -> Result {
         match change {
             ZoneChange::Add { name, zone } => {
-                Box::pin(self.add_zone(&state, name, zone.clone())).await
+                Box::pin(self.add_zone(state, name, zone.clone())).await
             }
             ZoneChange::Remove(name) => {
-                check_removal(&state, name)?;
+                check_removal(state, name)?;
                 let zones = store::records::<Zone>(&self.client, ZONE);
                 self.client.transact([zones.remove(name)]).await?;
                 Ok(())
             }
             ZoneChange::Grant { project, names, is_allowed } => {
-                self.grant(&state, project, names, *is_allowed).await
+                self.grant(state, project, names, *is_allowed).await
             }
         }
     }
 
     async fn add_zone(&self, state: &State, name: &str, mut zone: Zone) -> Result {
-        check_zone(name, &zone).map_err(AdminError::Refused)?;
+        check_zone(name, &zone).map_err(CommandError::Refused)?;
         if state.backups.settings.is_drill {
-            return Err(AdminError::Refused("this cluster is a drill, and changes no zone".into()));
+            return Err(CommandError::Refused(
+                "this cluster is a drill, and changes no zone".into(),
+            ));
         }
         let known = &state.ingress.zones;
         if known.len() >= ZONES_MAX && !known.contains_key(name) {
-            return Err(AdminError::Refused(format!("a cluster may have {ZONES_MAX} zones")));
+            return Err(CommandError::Refused(format!("a cluster may have {ZONES_MAX} zones")));
         }
 
         if let Err(error) = try_key(name, &mut zone).await {
             let why = without_key(&error.to_string(), &zone.key.0);
-            return Err(AdminError::Refused(format!("{} can't change {name}: {why}", self.name)));
+            return Err(CommandError::Refused(format!("{} can't change {name}: {why}", self.name)));
         }
 
         let replace = |stored: &mut Zone| {
@@ -83,18 +85,18 @@ impl Admin {
         is_allowed: bool,
     ) -> Result {
         if !is_name(project) {
-            return Err(AdminError::Refused(format!("{project:?} is no name of a project")));
+            return Err(CommandError::Refused(format!("{project:?} is no name of a project")));
         }
         let mut places = Vec::new();
         for name in names {
             let (true, Some((zone, record))) = (is_site(name), zone_of(&state.ingress.zones, name))
             else {
-                return Err(AdminError::NotFound(format!(
+                return Err(CommandError::NotFound(format!(
                     "{name:?} is no host name in one of the zones of \"portolan ingress dns ls\""
                 )));
             };
             if !is_allowed && !record.grants.get(project).is_some_and(|all| all.contains(name)) {
-                return Err(AdminError::NotFound(format!("{project} was not given {name}")));
+                return Err(CommandError::NotFound(format!("{project} was not given {name}")));
             }
             places.push((zone, name));
         }
@@ -109,7 +111,7 @@ impl Admin {
 
 fn set_grant(zone: &mut Zone, project: &str, name: &str, is_allowed: bool) -> Result {
     if *zone == Zone::default() {
-        return Err(AdminError::NotFound("the zone was just removed".into()));
+        return Err(CommandError::NotFound("the zone was just removed".into()));
     }
 
     let names = zone.grants.entry(project.to_owned()).or_default();
@@ -121,7 +123,7 @@ fn set_grant(zone: &mut Zone, project: &str, name: &str, is_allowed: bool) -> Re
     zone.grants.retain(|_, names| !names.is_empty());
 
     if zone.grants.values().map(BTreeSet::len).sum::<usize>() > GRANTS_MAX {
-        return Err(AdminError::Refused(format!(
+        return Err(CommandError::Refused(format!(
             "projects may have {GRANTS_MAX} names of one zone"
         )));
     }
@@ -132,7 +134,7 @@ fn set_grant(zone: &mut Zone, project: &str, name: &str, is_allowed: bool) -> Re
 pub(super) fn check_removal(state: &State, name: &str) -> Result {
     let mut others = state.ingress.zones.clone();
     if others.remove(name).is_none() {
-        return Err(AdminError::NotFound(format!(
+        return Err(CommandError::NotFound(format!(
             "there is no zone {name:?}; \"portolan ingress dns ls\" lists them"
         )));
     }
@@ -142,7 +144,7 @@ pub(super) fn check_removal(state: &State, name: &str) -> Result {
             record.routes().map(|(_, route)| route).filter(|route| route.tls == Tls::Acme);
         let mut wildcards = ordered.filter(|route| route.host.starts_with('*'));
         if let Some(route) = wildcards.find(|route| !has_zone_for_challenge(&others, &route.host)) {
-            return Err(AdminError::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "the certificate of {} of project {project} needs this zone; remove that route first",
                 route.host
             )));

@@ -7,7 +7,7 @@ use fleet_types::ingress::{Provider, Zone};
 use tempfile::TempDir;
 
 use super::{addresses, mark_of, zone};
-use crate::zones::admin::try_key;
+use crate::zones::commands::try_key;
 use crate::zones::{can_prove, locate_proof, remove_addresses, write_addresses};
 
 /// A zone whose records are in the file `records` of the folder.

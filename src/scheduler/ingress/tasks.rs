@@ -14,7 +14,7 @@ use tokio::time::Instant;
 const STORE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Order,
     Advice,
     Probe,
@@ -37,11 +37,11 @@ impl Kind {
 /// A kind of work, with the host name or the entry host that it is for.
 type Task = (Kind, String);
 /// Returns the pause before the same work may run again.
-pub(super) type Work = BoxFuture<'static, Result<Duration, StoreError>>;
+pub(crate) type Work = BoxFuture<'static, Result<Duration, StoreError>>;
 
 /// The tasks end when this is dropped.
 #[derive(Default)]
-pub(super) struct Tasks {
+pub(crate) struct Tasks {
     /// When each task may run again; `None` while it runs.
     pauses: BTreeMap<Task, Option<Instant>>,
     counts: BTreeMap<Kind, usize>,
@@ -50,7 +50,7 @@ pub(super) struct Tasks {
 
 impl Tasks {
     /// Takes the results of the tasks that have ended.
-    pub(super) fn collect(&mut self) {
+    pub(crate) fn collect(&mut self) {
         while let Some(Ok((task, until))) = self.running.try_join_next() {
             self.counts.entry(task.0).and_modify(|count| *count -= 1);
             self.pauses.insert(task, Some(until));
@@ -59,7 +59,7 @@ impl Tasks {
     }
 
     /// Starts a task unless it runs or pauses. Returns whether it has started.
-    pub(super) fn start(&mut self, kind: Kind, name: &str, work: impl FnOnce() -> Work) -> bool {
+    pub(crate) fn start(&mut self, kind: Kind, name: &str, work: impl FnOnce() -> Work) -> bool {
         let (task, count) = ((kind, name.to_owned()), self.counts.entry(kind).or_default());
         if self.pauses.contains_key(&task) || *count >= kind.limit() {
             return false;

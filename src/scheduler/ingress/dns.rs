@@ -46,7 +46,7 @@ struct Watched {
     compared_at: Instant,
 }
 
-pub(super) struct Dns {
+pub(crate) struct Dns {
     writer: Writer,
     watched: BTreeMap<String, Watched>,
     /// The factor for the pause after a problem.
@@ -63,12 +63,12 @@ struct Writer {
 }
 
 impl Dns {
-    pub(super) fn new(client: Client, guard: Operation, leader: String) -> Self {
+    pub(crate) fn new(client: Client, guard: Operation, leader: String) -> Self {
         Self { writer: Writer { client, guard, leader }, watched: BTreeMap::new(), slowdown: 1 }
     }
 
     /// Starts the work that is due. A drill does nothing, because the zones belong to the real cluster.
-    pub(super) fn review(&mut self, state: &State, sites: &Sites, tasks: &mut Tasks) {
+    pub(crate) fn review(&mut self, state: &State, sites: &Sites, tasks: &mut Tasks) {
         self.watched.retain(|name, _| sites.contains_key(name) && is_kept(state, name));
         let troubled = state.ingress.entrances.values().filter(|own| own.problem.is_some()).count()
             + state.ingress.names.values().filter(|own| own.finding.is_some()).count();
@@ -157,7 +157,7 @@ impl Dns {
 /// Whether the records of a name without routes keep its visitors from a wildcard, whose records the leader keeps.
 ///
 /// The records of other such names stay, because resolvers would remember that the name has none.
-pub(super) fn hides_wildcard(state: &State, sites: &Sites, name: &str) -> bool {
+pub(crate) fn hides_wildcard(state: &State, sites: &Sites, name: &str) -> bool {
     let has_records = |name: &str| {
         is_kept(state, name)
             && state.ingress.entrances.get(name).is_some_and(|own| !own.published.is_empty())
@@ -306,7 +306,7 @@ impl Writer {
 }
 
 /// The former entry hosts of a name.
-pub(super) struct Departure {
+pub(crate) struct Departure {
     pub leaving: Addresses,
     /// The addresses of the present ones.
     pub chosen: BTreeSet<IpAddr>,
@@ -335,7 +335,7 @@ impl Departure {
     }
 
     /// Lets each host go that DNS has left for long enough (pure).
-    pub(super) fn advance(&self, entrance: &mut Entrance, resolved: &Resolved, now: u64) {
+    pub(crate) fn advance(&self, entrance: &mut Entrance, resolved: &Resolved, now: u64) {
         entrance.ttl = entrance.ttl.max(resolved.ttl.min(TTL_MAX));
 
         // An unknown address may be that of a CDN, or of a NAT in front of a former host.

@@ -13,7 +13,7 @@ const ADDRESSES_MAX: usize = 4;
 
 /// Why a server is no entry host although that is the default.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Unfit<'a> {
+pub(crate) enum Unfit<'a> {
     #[error("it has the label ingress=no")]
     Label,
     #[error("it has no public address; the label ingress.address names one")]
@@ -29,7 +29,7 @@ pub(super) enum Unfit<'a> {
 }
 
 /// The parts of the choice that all projects share.
-pub(super) struct Choice<'a> {
+pub(crate) struct Choice<'a> {
     state: &'a State,
     labelled: BTreeSet<String>,
     /// The projects with a fixed port 80 or 443, by their home hosts. `None` stands for all hosts.
@@ -39,7 +39,7 @@ pub(super) struct Choice<'a> {
 }
 
 impl<'a> Choice<'a> {
-    pub(super) fn new(state: &'a State) -> Self {
+    pub(crate) fn new(state: &'a State) -> Self {
         let labelled = state.hosts.keys().filter(|host| label(state, host) == Some(true));
         let mut publishers = BTreeMap::new();
         for (name, project) in &state.projects {
@@ -55,7 +55,7 @@ impl<'a> Choice<'a> {
         Self { state, labelled: labelled.cloned().collect(), publishers, is_public }
     }
 
-    pub(super) fn entry_hosts(&self, project: &Project) -> BTreeSet<String> {
+    pub(crate) fn entry_hosts(&self, project: &Project) -> BTreeSet<String> {
         let state = self.state;
         if !self.labelled.is_empty() {
             return self.labelled.clone();
@@ -77,7 +77,7 @@ impl<'a> Choice<'a> {
     }
 
     /// The servers that would be entry hosts but for a reason.
-    pub(super) fn passed_over(&self) -> impl Iterator<Item = (&'a String, Unfit<'a>)> {
+    pub(crate) fn passed_over(&self) -> impl Iterator<Item = (&'a String, Unfit<'a>)> {
         let servers = self.state.servers.iter();
         let servers =
             servers.filter(|host| self.uses_servers() && self.state.hosts.contains_key(*host));
@@ -115,7 +115,7 @@ impl<'a> Choice<'a> {
 }
 
 /// Whether a label says that a host is an entry host, or that it is none.
-pub(crate) fn label(state: &State, host: &str) -> Option<bool> {
+pub fn label(state: &State, host: &str) -> Option<bool> {
     let value = state.settings.get(host)?.labels.get(HOST_INGRESS)?;
     Some(!matches!(value.as_str(), "false" | "no"))
 }
@@ -129,7 +129,7 @@ fn has_public_address(state: &State, host: &str) -> bool {
 }
 
 /// Where visitors reach a host. The list is empty for one that only connects outwards, and has no label.
-pub(super) fn addresses(state: &State, host: &str) -> Vec<IpAddr> {
+pub(crate) fn addresses(state: &State, host: &str) -> Vec<IpAddr> {
     let label = state.settings.get(host).and_then(|own| own.labels.get(HOST_INGRESS_ADDRESS));
     if let Some(named) = label.and_then(|text| parse_addresses(text)) {
         return named;
@@ -142,7 +142,7 @@ pub(super) fn addresses(state: &State, host: &str) -> Vec<IpAddr> {
 }
 
 /// Reads the label `ingress.address`.
-pub(crate) fn parse_addresses(text: &str) -> Option<Vec<IpAddr>> {
+pub fn parse_addresses(text: &str) -> Option<Vec<IpAddr>> {
     let all: Vec<IpAddr> =
         text.split(',').map(|part| part.trim().parse().ok()).collect::<Option<_>>()?;
     let is_usable = |address: &IpAddr| !address.is_unspecified() && !address.is_multicast();

@@ -5,7 +5,7 @@ use fleet_types::ingress::{Provider, Zone, ZoneKey, check_claims};
 use serde_json::{from_value, json};
 
 use super::zone;
-use crate::zones::admin::{check_removal, check_zone};
+use crate::zones::commands::{check_removal, check_zone};
 
 #[test]
 fn an_invalid_zone_is_refused() {

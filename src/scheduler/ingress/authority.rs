@@ -22,39 +22,39 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// An HTTP client for the authority. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Authority {
+pub(crate) struct Authority {
     client: reqwest::Client,
     busy: Arc<OnceLock<Busy>>,
 }
 
 /// An answer with which the authority has put off a request. It gets no further one from this client.
 #[derive(Clone, Copy)]
-pub(super) struct Busy {
+pub(crate) struct Busy {
     /// Whether it can't serve anybody, which is no rate limit, whatever it calls that.
     pub is_unavailable: bool,
     /// What it asks for with `Retry-After`.
     pub pause: Option<Duration>,
 }
 
-pub(super) fn other(error: impl std::error::Error) -> Error {
+pub(crate) fn other(error: impl std::error::Error) -> Error {
     Error::Other(internet::with_causes(&error).into())
 }
 
 impl Authority {
     /// Trusts the authorities of this host, the usual public ones, and those of the settings.
-    pub(super) async fn new(settings: &Settings) -> Result<Self, Error> {
+    pub(crate) async fn new(settings: &Settings) -> Result<Self, Error> {
         let own = Certificate::from_pem_bundle(settings.root.as_bytes()).map_err(other)?;
         let builder = internet::client(own).await.https_only(true).timeout(ANSWER_MAX);
         Ok(Self { client: builder.build().map_err(other)?, busy: Arc::default() })
     }
 
-    pub(super) fn busy(&self) -> Option<Busy> {
+    pub(crate) fn busy(&self) -> Option<Busy> {
         self.busy.get().copied()
     }
 
     /// When the authority would like a certificate to be renewed, in seconds since 1970. `None` if it
     /// doesn't say. Source: RFC 9773.
-    pub(super) async fn suggestion(&self, directory: &str, facts: &Facts) -> Option<u64> {
+    pub(crate) async fn suggestion(&self, directory: &str, facts: &Facts) -> Option<u64> {
         let (issuer, serial) = (facts.authority.as_ref()?, &facts.serial);
         let directory = self.get(directory).await?;
         let base = directory["renewalInfo"].as_str()?.trim_end_matches('/');

@@ -17,7 +17,7 @@ const QUIET_TIME: Duration = Duration::from_mins(1);
 
 /// An entry host, as the leader has seen it.
 #[derive(Clone, Debug)]
-pub(super) struct Candidate<'a> {
+pub(crate) struct Candidate<'a> {
     pub host: &'a str,
     pub addresses: Vec<IpAddr>,
     pub serves: bool,
@@ -30,12 +30,12 @@ pub(super) struct Candidate<'a> {
 
 /// The next [`Entrance::published`] and [`Entrance::failed`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(crate) struct Listing {
     pub published: Addresses,
     pub failed: BTreeSet<String>,
 }
 
-pub(super) fn listing(last: &Entrance, candidates: &[Candidate<'_>]) -> Listing {
+pub(crate) fn listing(last: &Entrance, candidates: &[Candidate<'_>]) -> Listing {
     let mut next = Listing::default();
     let candidates = candidates.iter().filter(|candidate| !candidate.addresses.is_empty());
     for candidate in candidates.clone() {

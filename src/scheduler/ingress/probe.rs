@@ -28,7 +28,7 @@ const SHARING_MAX: Duration = Duration::from_secs(5);
 
 /// What is at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     pub http: Answer,
     /// Whether port 443 accepts connections.
     pub has_https: bool,
@@ -36,7 +36,7 @@ pub(super) struct Seen {
 
 /// The latest answers of the entry hosts. Without them, a dead host would hold up the test of each name.
 #[derive(Clone, Default)]
-pub(super) struct Answers(Arc<Mutex<BTreeMap<IpAddr, Shared>>>);
+pub(crate) struct Answers(Arc<Mutex<BTreeMap<IpAddr, Shared>>>);
 
 type Shared = (Instant, Arc<OnceCell<Seen>>);
 
@@ -50,7 +50,7 @@ impl Answers {
 
 /// The test of one name.
 #[derive(Default)]
-pub(super) struct Probe {
+pub(crate) struct Probe {
     pub name: String,
     pub has_tls: bool,
     /// Whether a route or the authority depends on port 80.
@@ -67,7 +67,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub(super) fn new(
+    pub(crate) fn new(
         state: &State,
         (name, site): (&str, &Site),
         leader: &str,
@@ -93,7 +93,7 @@ impl Probe {
     }
 
     /// Returns what is wrong with the name.
-    pub(super) async fn run(&self) -> Option<String> {
+    pub(crate) async fn run(&self) -> Option<String> {
         let lookup = tokio::net::lookup_host(format!("{}.:80", self.name));
         let found = timeout(ANSWER_MAX * 3, lookup).await.into_iter().flatten().flatten();
         let found: BTreeSet<_> = found.map(|address| address.ip()).collect();
@@ -136,7 +136,7 @@ impl Probe {
         *self.answers.slot(address).get_or_init(|| look).await
     }
 
-    pub(super) fn finding(&self, answers: &[(IpAddr, Seen)]) -> Option<String> {
+    pub(crate) fn finding(&self, answers: &[(IpAddr, Seen)]) -> Option<String> {
         let name = &self.name;
         let listed = self.hosts.iter().take(5).map(|(host, addresses)| match addresses.first() {
             Some(address) => format!("{host} ({address})"),

@@ -1,18 +1,13 @@
-//! Which entry hosts are in DNS, and what `status -what-if` says of a site.
+//! Which entry hosts are in DNS.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fleet_types::State;
 use fleet_types::ingress::{Entrance, Zone};
-use fleet_types::template::Blobs;
-use fleet_types::what_if::{Harm, Target};
 
 use super::entry_hosts::{serve, servers};
-use crate::forecast;
-use crate::ingress::entries::is_kept;
-use crate::ingress::listing::{Candidate, listing};
-use crate::what_if::sites_with_one_entry;
+use crate::entries::is_kept;
+use crate::listing::{Candidate, listing};
 
 /// Decides anew, and returns the hosts in DNS. Each of h1 and h2 is `STATE SECONDS`.
 fn decide(entrance: &mut Entrance, hosts: [&str; 2]) -> String {
@@ -88,53 +83,6 @@ fn a_drill_keeps_no_records() {
     assert!(is_kept(&state, "a.b") && !is_kept(&state, "c.d"));
     state.backups.settings.is_drill = true;
     assert!(!is_kept(&state, "a.b"));
-}
-
-#[test]
-fn the_forecast_for_a_site_depends_on_its_hosts_its_zone_and_the_quorum() {
-    let effects = |state: State, working: usize| {
-        let voters: BTreeMap<_, _> =
-            (1..=3).map(|number| (format!("h{number}"), number <= working)).collect();
-        let all =
-            forecast(state, &voters, Some("h1"), &Blobs::default()).hosts.remove("h1").unwrap();
-        all.into_iter()
-            .map(|effect| (effect.target, effect.harm, effect.remedy.unwrap_or_default()))
-            .collect::<Vec<_>>()
-    };
-    let site = |harm, remedy: &str| (Target::Site, harm, remedy.to_owned());
-    assert_eq!(effects(with_zone(), 3), [site(Harm::Pauses, "")]);
-    assert_eq!(
-        effects(servers(), 3),
-        [site(Harm::Stops, "portolan ingress dns add --provider NAME --addresses ZONE")]
-    );
-
-    let mut at_home = servers();
-    at_home.ingress.settings = None;
-    assert_eq!(
-        effects(at_home, 3),
-        [site(Harm::Stops, "portolan ingress set --entry-hosts servers")]
-    );
-
-    let without_quorum = effects(with_zone(), 2);
-    assert_eq!((without_quorum[0].0, &without_quorum[1]), (Target::Quorum, &site(Harm::Stops, "")));
-}
-
-#[test]
-fn up_names_a_site_with_one_entry_host_and_the_advice_gives_it_a_second() {
-    let mut state = servers();
-    let project = state.projects.keys().next().unwrap().clone();
-    assert_eq!(sites_with_one_entry(&state, &project), []);
-
-    state.servers = ["h1".to_owned()].into();
-    let site = sites_with_one_entry(&state, &project).remove(0);
-    assert_eq!(site.host, "h1");
-    assert_eq!(site.remedy, "portolan node label HOST ingress=yes, for two hosts");
-
-    for host in ["h1", "h2"] {
-        let settings = state.settings.entry(host.to_owned()).or_default();
-        settings.labels.insert("ingress".to_owned(), "yes".to_owned());
-    }
-    assert_eq!(sites_with_one_entry(&state, &project), []);
 }
 
 #[test]

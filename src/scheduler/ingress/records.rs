@@ -16,10 +16,10 @@ use super::keys::new_account;
 const OWN_IMAGES: &str = ".ingress";
 
 /// Records to write, or with `None` to remove.
-pub(super) type Writes = Vec<(String, Option<Raw>)>;
+pub type Writes = Vec<(String, Option<Raw>)>;
 
 /// The records that differ from what they should be. `stored` returns a record by its key.
-pub(super) fn differences(
+pub(crate) fn differences(
     state: &State,
     sites: &Sites,
     is_new_cluster: bool,
@@ -109,7 +109,7 @@ fn occupied_hosts(state: &State) -> Writes {
 }
 
 /// Caddy's image as each entry host has it. `source` is that host.
-pub(crate) fn proxy_images(state: &State) -> Vec<Image> {
+pub fn proxy_images(state: &State) -> Vec<Image> {
     let Some(settings) = &state.ingress.settings else { return Vec::new() };
     let of_host = |(host, served): (&String, &fleet_types::ingress::Served)| {
         let platforms = [state.hosts.get(host)?.platform.clone()].into();

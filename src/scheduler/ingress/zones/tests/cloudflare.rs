@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{KEY, addresses, mark_of, zone};
-use crate::zones::admin::try_key;
+use crate::zones::commands::try_key;
 use crate::zones::{Written, ZoneError, renew_ttl, write_addresses};
 
 /// The mock has short pages, whatever a client asks for.

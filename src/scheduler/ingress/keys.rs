@@ -6,7 +6,7 @@ use fleet_types::ingress::Account;
 use sha2::{Digest as _, Sha256};
 
 /// Makes the key of an account. Source of the thumbprint: RFC 7638.
-pub(super) fn new_account() -> Result<Account, rcgen::Error> {
+pub(crate) fn new_account() -> Result<Account, rcgen::Error> {
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     // One byte says that both coordinates follow.
     let (x, y) = pair.public_key_raw()[1..].split_at(32);
@@ -16,7 +16,7 @@ pub(super) fn new_account() -> Result<Account, rcgen::Error> {
 }
 
 /// The request for a certificate with this key, in DER.
-pub(super) fn signing_request(key: &str, host: &str) -> Result<Vec<u8>, rcgen::Error> {
+pub(crate) fn signing_request(key: &str, host: &str) -> Result<Vec<u8>, rcgen::Error> {
     let mut parameters = rcgen::CertificateParams::new([host.to_owned()])?;
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     Ok(parameters.serialize_request(&rcgen::KeyPair::from_pem(key)?)?.der().to_vec())

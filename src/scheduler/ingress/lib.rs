@@ -23,23 +23,29 @@
 //! - **A name whose records the leader keeps never loses its last address.**
 
 mod acme;
-mod admin;
 mod authority;
 mod choice;
+mod commands;
 mod dns;
 mod entries;
+mod error;
+pub mod internet;
 mod keys;
 mod leader;
 mod listing;
 mod probe;
 mod records;
+mod server;
+mod store;
 mod tasks;
 #[cfg(test)]
 mod tests;
 mod view;
+mod zones;
 
-pub use admin::IngressChange;
-pub(crate) use choice::{label, parse_addresses};
-pub(crate) use leader::Lead;
-pub(crate) use records::proxy_images;
-pub(crate) use view::{endings, names, outages, problems, unserved, view};
+pub use choice::{label, parse_addresses};
+pub use error::CommandError;
+pub use leader::Lead;
+pub use records::{Writes, proxy_images};
+pub use server::Server;
+pub use view::{endings, names, outages, problems, unserved, view};

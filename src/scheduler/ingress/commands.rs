@@ -2,18 +2,17 @@
 
 use base::model::Feature;
 use base::time::wall_seconds;
-use client::{Raw, StoreError};
-pub use fleet_types::ingress::IngressChange;
+use client::Raw;
 use fleet_types::ingress::{
-    ENTRANCE, Entrance, IngressView, NAME, Name, OCCUPIED, SETTINGS, Settings,
+    ENTRANCE, Entrance, IngressChange, NAME, Name, OCCUPIED, SETTINGS, Settings,
 };
 use fleet_types::limits::NAME_BYTES_MAX;
 use fleet_types::{IngressProblem, Project, State, keys};
 
 use super::choice::Choice;
 use super::entries::{Site, is_outdated, lacks_options, sites};
-use super::view::view;
-use crate::admin::{Admin, AdminError};
+use crate::error::CommandError;
+use crate::server::Server;
 use crate::store;
 
 /// Maximum length of the trusted certificates, in bytes.
@@ -21,56 +20,36 @@ const ROOT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of ranges of trusted proxies. The largest CDNs have a few hundred.
 const PROXIES_MAX: usize = 1000;
 
-impl From<StoreError> for AdminError {
-    fn from(error: StoreError) -> Self {
-        match error {
-            StoreError::Unavailable(error) => error.into(),
-            other => Self::Refused(other.to_string()),
-        }
-    }
-}
-
-impl Admin {
-    /// The settings and the routes of the ingress.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::state`].
-    pub async fn ingress(&self) -> Result<IngressView, AdminError> {
-        let mut view = view(&self.state().await?, wall_seconds());
-        view.settings.servers_are_entries.get_or_insert((self.is_new_cluster)());
-        Ok(view)
-    }
-
+impl Server {
     /// Changes the settings or the zones of the ingress, renews a certificate, or releases a former entry host.
     ///
     /// # Errors
     ///
     /// If a setting is invalid, or if the renewal would come near the authority's limits.
-    pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
+    pub async fn change(&self, state: &State, change: &IngressChange) -> Result<(), CommandError> {
         let has_proxies = change.trusted_proxies.as_ref().is_some_and(|all| !all.is_empty());
         if has_proxies || [change.compression, change.access_log].contains(&Some(true)) {
-            self.check_releases(&self.state().await?)?;
+            self.check_releases(state)?;
         }
         if change.zone.is_some() || change.servers_are_entries.is_some() {
             self.check_servers()?;
         }
 
         if let Some(change) = &change.zone {
-            self.change_zones(change).await?;
+            self.change_zones(state, change).await?;
         }
         if let Some(host) = &change.release {
-            self.release(host).await?;
+            self.release(state, host).await?;
         }
         if change.servers_are_entries == Some(true) {
-            self.forget_taken_ports().await?;
+            self.forget_taken_ports(state).await?;
         }
 
         let settings = store::records::<Settings>(&self.client, SETTINGS);
         let directory = settings.update("", &[], |record| apply(change, record)).await?;
         if let Some(host) = &change.renew {
-            if !sites(&self.state().await?).get(host).is_some_and(Site::needs_acme) {
-                return Err(AdminError::NotFound(format!(
+            if !sites(state).get(host).is_some_and(Site::needs_acme) {
+                return Err(CommandError::NotFound(format!(
                     "no route has an ordered certificate for {host:?}; \"portolan ingress ls\" lists \
                      the routes"
                 )));
@@ -78,14 +57,14 @@ impl Admin {
             let names = store::records::<Name>(&self.client, NAME);
             names.update(host, &[], |name| hurry(name, &directory, wall_seconds())).await?;
         }
-        self.ingress().await
+        Ok(())
     }
 
-    async fn release(&self, host: &str) -> Result<(), AdminError> {
-        let sites = sites(&self.state().await?);
+    async fn release(&self, state: &State, host: &str) -> Result<(), CommandError> {
+        let sites = sites(state);
         let names: Vec<_> = sites.iter().filter(|(_, site)| site.leaving.contains(host)).collect();
         if names.is_empty() {
-            return Err(AdminError::NotFound(format!(
+            return Err(CommandError::NotFound(format!(
                 "{host:?} is no former entry host that still serves a name"
             )));
         }
@@ -93,15 +72,15 @@ impl Admin {
         let entrances = store::records::<Entrance>(&self.client, ENTRANCE);
         for (name, _) in names {
             entrances
-                .update(name, &[], |entrance| Ok::<_, AdminError>(entrance.hosts.remove(host)))
+                .update(name, &[], |entrance| Ok::<_, CommandError>(entrance.hosts.remove(host)))
                 .await?;
         }
         Ok(())
     }
 
     /// Lets Caddy try again on the hosts where its ports were taken. Their last reports would bring the marks back.
-    async fn forget_taken_ports(&self) -> Result<(), AdminError> {
-        let (state, all) = (self.state().await?, store::records::<Raw>(&self.client, ""));
+    async fn forget_taken_ports(&self, state: &State) -> Result<(), CommandError> {
+        let all = store::records::<Raw>(&self.client, "");
         for host in state.ingress.occupied.keys() {
             let keys = [OCCUPIED, keys::SERVED].map(|prefix| format!("{prefix}{host}"));
             self.client.transact(keys.map(|key| all.remove(&key))).await?;
@@ -110,12 +89,16 @@ impl Admin {
     }
 
     /// Refuses new options of routes in the project `name` during an upgrade.
-    pub(crate) fn check_route_options(
+    ///
+    /// # Errors
+    ///
+    /// If a server or an entry host can't carry them out yet.
+    pub fn check_route_options(
         &self,
         state: &State,
         name: &str,
         project: &Project,
-    ) -> Result<(), AdminError> {
+    ) -> Result<(), CommandError> {
         let is_same = state.projects.get(name).is_some_and(|old| old.routes().eq(project.routes()));
         let has_options = project.routes().any(|(_, route)| route.has_options());
         if !has_options || is_same {
@@ -131,37 +114,37 @@ impl Admin {
         let hosts = Choice::new(state).entry_hosts(project);
         match hosts.into_iter().find(|host| lacks_options(state, host, route)) {
             Some(host) => {
-                Err(AdminError::Refused(IngressProblem::EntryOutdated { host }.to_string()))
+                Err(CommandError::Refused(IngressProblem::EntryOutdated { host }.to_string()))
             }
             None => Ok(()),
         }
     }
 
-    fn check_servers(&self) -> Result<(), AdminError> {
+    fn check_servers(&self) -> Result<(), CommandError> {
         if self.client.supports(Feature::EntryFailover) {
             return Ok(());
         }
-        Err(AdminError::Refused(IngressProblem::ServersOutdated.to_string()))
+        Err(CommandError::Refused(IngressProblem::ServersOutdated.to_string()))
     }
 
-    fn check_releases(&self, state: &State) -> Result<(), AdminError> {
+    fn check_releases(&self, state: &State) -> Result<(), CommandError> {
         if !self.client.supports(Feature::Hardening) {
-            return Err(AdminError::Refused(IngressProblem::ServersOutdated.to_string()));
+            return Err(CommandError::Refused(IngressProblem::ServersOutdated.to_string()));
         }
         let sites = sites(state);
         let outdated = sites.values().flat_map(Site::hosts).find(|host| is_outdated(state, host));
         let problem = outdated.map(|host| IngressProblem::EntryOutdated { host: host.clone() });
-        problem.map_or(Ok(()), |problem| Err(AdminError::Refused(problem.to_string())))
+        problem.map_or(Ok(()), |problem| Err(CommandError::Refused(problem.to_string())))
     }
 }
 
-pub(super) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), AdminError> {
+pub(crate) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), CommandError> {
     name.is_hurried = true;
     if let Some(certificate) = &mut name.certificate {
         certificate.renew_at = 0;
     }
     match name.due_at(directory) {
-        due_at if due_at > now => Err(AdminError::Refused(format!(
+        due_at if due_at > now => Err(CommandError::Refused(format!(
             "another order would come near the authority's limits; try again at {}",
             fleet_types::date(due_at + 60)
         ))),
@@ -170,7 +153,10 @@ pub(super) fn hurry(name: &mut Name, directory: &str, now: u64) -> Result<(), Ad
 }
 
 /// Returns the directory.
-pub(super) fn apply(change: &IngressChange, settings: &mut Settings) -> Result<String, AdminError> {
+pub(crate) fn apply(
+    change: &IngressChange,
+    settings: &mut Settings,
+) -> Result<String, CommandError> {
     let default = Settings::default();
     for (new, field, default) in [
         (&change.image, &mut settings.image, default.image),
@@ -213,5 +199,5 @@ pub(super) fn apply(change: &IngressChange, settings: &mut Settings) -> Result<S
     } else {
         return Ok(directory.clone());
     };
-    Err(AdminError::Refused(why))
+    Err(CommandError::Refused(why))
 }

@@ -13,7 +13,7 @@ use super::choice::{Choice, addresses};
 
 /// A route with its owner.
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(crate) struct Claim {
     pub project: String,
     pub service: String,
     pub route: Route,
@@ -21,7 +21,7 @@ pub(super) struct Claim {
 
 /// All routes of one host name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Site {
+pub(crate) struct Site {
     pub claims: Vec<Claim>,
     /// The routes whose path another service has. A rollback can bring one back.
     pub duplicates: Vec<Claim>,
@@ -32,25 +32,25 @@ pub(super) struct Site {
 }
 
 /// The sites by host name.
-pub(super) type Sites = BTreeMap<String, Site>;
+pub(crate) type Sites = BTreeMap<String, Site>;
 
 impl Site {
     /// All hosts that have to serve it.
-    pub(super) fn hosts(&self) -> BTreeSet<&String> {
+    pub(crate) fn hosts(&self) -> BTreeSet<&String> {
         self.chosen.union(&self.leaving).collect()
     }
 
     /// Its entry hosts, each with its addresses.
-    pub(super) fn addresses(&self, state: &State) -> Addresses {
+    pub(crate) fn addresses(&self, state: &State) -> Addresses {
         self.chosen.iter().map(|host| (host.clone(), addresses(state, host))).collect()
     }
 
-    pub(super) fn has_tls(&self) -> bool {
+    pub(crate) fn has_tls(&self) -> bool {
         self.claims.iter().any(|claim| claim.route.tls != Tls::Off)
     }
 
     /// The end and the key in the store of the own certificate that lasts longest.
-    pub(super) fn own(&self) -> Option<(u64, String)> {
+    pub(crate) fn own(&self) -> Option<(u64, String)> {
         let own = self.claims.iter().filter_map(|Claim { project, route, .. }| match &route.tls {
             Tls::Own { id, not_after } => {
                 Some((*not_after, format!("{}{project}/{id}", keys::BLOB)))
@@ -61,7 +61,7 @@ impl Site {
     }
 
     /// A hash of the options of its routes, if they have any.
-    pub(super) fn options(&self) -> Option<String> {
+    pub(crate) fn options(&self) -> Option<String> {
         let routes =
             self.claims.iter().map(|claim| &claim.route).filter(|route| route.has_options());
         let all: Vec<_> = routes.map(|route| (route.url(), route.options.clone())).collect();
@@ -69,12 +69,12 @@ impl Site {
     }
 
     /// Whether the leader orders its certificate.
-    pub(super) fn needs_acme(&self) -> bool {
+    pub(crate) fn needs_acme(&self) -> bool {
         self.own().is_none() && self.claims.iter().any(|claim| claim.route.tls == Tls::Acme)
     }
 }
 
-pub(super) fn sites(state: &State) -> Sites {
+pub(crate) fn sites(state: &State) -> Sites {
     let (choice, mut sites) = (Choice::new(state), Sites::new());
     for (name, project) in &state.projects {
         for (service, route) in project.routes().filter(|(_, route)| route.is_valid()) {
@@ -124,18 +124,18 @@ fn login_network(state: &State, login: &ForwardAuth) -> Option<String> {
 }
 
 /// Whether the leader keeps the address records of a name.
-pub(super) fn is_kept(state: &State, name: &str) -> bool {
+pub(crate) fn is_kept(state: &State, name: &str) -> bool {
     let zone = zone_of(&state.ingress.zones, name);
     zone.is_some_and(|(_, zone)| zone.keeps_addresses) && !state.backups.settings.is_drill
 }
 
 /// Whether a host has reported that its proxy answers for a name, with whichever options.
-pub(super) fn serves(state: &State, host: &str, name: &str) -> bool {
+pub(crate) fn serves(state: &State, host: &str, name: &str) -> bool {
     state.ingress.served.get(host).is_some_and(|served| served.names.contains_key(name))
 }
 
 /// The thumbprint with which entry hosts answer the challenges of a site; empty if it has none.
-pub(super) fn thumbprint<'a>(state: &'a State, name: &str, site: &Site) -> &'a str {
+pub(crate) fn thumbprint<'a>(state: &'a State, name: &str, site: &Site) -> &'a str {
     match &state.ingress.account {
         Some(account) if site.needs_acme() && !name.starts_with('*') => &account.thumbprint,
         _ => "",
@@ -143,7 +143,7 @@ pub(super) fn thumbprint<'a>(state: &'a State, name: &str, site: &Site) -> &'a s
 }
 
 /// The entry hosts of a site that have reported that they serve it.
-pub(super) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&'a String> {
+pub(crate) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&'a String> {
     let options = site.options();
     let is_ready = |host: &&String| {
         let Some(served) = state.ingress.served.get(*host) else { return false };
@@ -155,17 +155,17 @@ pub(super) fn ready<'a>(state: &State, name: &str, site: &'a Site) -> BTreeSet<&
 }
 
 /// Whether an entry host runs a release without the options of routes.
-pub(super) fn is_outdated(state: &State, host: &str) -> bool {
+pub(crate) fn is_outdated(state: &State, host: &str) -> bool {
     state.ingress.served.get(host).is_some_and(|served| served.options.is_none())
 }
 
 /// Whether a host runs a release that can't read the options of this route.
-pub(super) fn lacks_options(state: &State, host: &str, route: &Route) -> bool {
+pub(crate) fn lacks_options(state: &State, host: &str, route: &Route) -> bool {
     route.options.are_recent() && state.hosts.get(host).is_some_and(|own| !own.knows_forward_auth)
 }
 
 /// All records below `entry/`, by the rest of their keys. `stored` finds a blob.
-pub(super) fn entries(
+pub(crate) fn entries(
     state: &State,
     sites: &Sites,
     settings: &Settings,

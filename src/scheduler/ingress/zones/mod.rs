@@ -1,4 +1,4 @@
-//! Reads and changes the records of DNS zones, for `ingress`.
+//! Reads and changes the records of DNS zones.
 //!
 //! A provider has three calls: list the records of a name, add one, and remove one (`editor`). On top of these,
 //! `addresses` makes a name lead to the entry hosts, and `proof` answers the challenge DNS-01. `lookup` asks DNS
@@ -12,8 +12,8 @@
 //! provider `exec` reaches the same services.
 
 mod addresses;
-mod admin;
 mod cloudflare;
+mod commands;
 mod editor;
 mod lookup;
 mod program;

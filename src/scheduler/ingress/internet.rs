@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-pub(crate) use base::internet::client;
+pub use base::internet::client;
 use base::time::wall_seconds;
 use jiff::fmt::rfc2822::DateTimeParser;
 use reqwest::Response;
 use reqwest::header::{DATE, RETRY_AFTER};
 
 /// The time of the server that has answered, in seconds since 1970.
-pub(crate) fn clock(answer: &Response) -> Option<u64> {
+pub fn clock(answer: &Response) -> Option<u64> {
     date(answer.headers().get(DATE)?.to_str().ok()?)
 }
 
 /// Reads `Retry-After`, which has seconds or a date on the server's clock. Source: RFC 9110, section 10.2.3.
-pub(crate) fn retry_after(answer: &Response) -> Option<Duration> {
+pub fn retry_after(answer: &Response) -> Option<Duration> {
     let text = answer.headers().get(RETRY_AFTER)?.to_str().ok()?;
     if let Ok(seconds) = text.parse() {
         return Duration::try_from_secs_f64(seconds).ok();

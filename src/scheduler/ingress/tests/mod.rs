@@ -13,7 +13,7 @@ use fleet_types::ingress::{
 };
 use fleet_types::{Host, HostSettings, Project, Service, State};
 
-use super::admin::{IngressChange, apply, hurry};
+use super::commands::{IngressChange, apply, hurry};
 use super::entries::sites;
 use super::probe::{Probe, Seen};
 use super::records::differences;

@@ -20,7 +20,7 @@ use super::entries::{Site, Sites, is_kept, ready, sites};
 use super::probe::{Answers, Probe};
 use super::records::{Writes, differences};
 use super::tasks::{Kind, Tasks};
-use crate::admin::Admin;
+use crate::server::Server;
 
 /// How often the leader looks for due work if no record changes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,8 +37,8 @@ const CANDIDATES_MAX: usize = 20;
 const HURRIED_FAILURES_MAX: u32 = 20;
 
 /// The ingress during one term of a leader. Its tasks end with it.
-pub(crate) struct Lead {
-    admin: Admin,
+pub struct Lead {
+    server: Server,
     guard: Operation,
     engines: Option<Arc<dyn Engines>>,
     sites: Sites,
@@ -53,10 +53,11 @@ pub(crate) struct Lead {
 }
 
 impl Lead {
-    pub(crate) fn new(admin: Admin, guard: Operation, engines: Option<Arc<dyn Engines>>) -> Self {
+    /// `guard` is the condition that the leadership lasts.
+    pub fn new(server: Server, guard: Operation, engines: Option<Arc<dyn Engines>>) -> Self {
         Self {
-            dns: Dns::new(admin.client.clone(), guard.clone(), admin.name.clone()),
-            admin,
+            dns: Dns::new(server.client.clone(), guard.clone(), server.name.clone()),
+            server,
             guard,
             engines,
             sites: Sites::new(),
@@ -69,7 +70,7 @@ impl Lead {
     }
 
     /// Starts the work that is due, and returns the records to write, or with `None` to remove.
-    pub(crate) fn review(&mut self, state: &State, stored: impl Fn(&str) -> Option<Raw>) -> Writes {
+    pub fn review(&mut self, state: &State, stored: impl Fn(&str) -> Option<Raw>) -> Writes {
         let has_news = self.settled.as_ref().is_none_or(|(changes, servers)| {
             *changes != state.ingress.changes || *servers != state.servers
         });
@@ -81,7 +82,7 @@ impl Lead {
         let mut writes = Writes::new();
         if has_news {
             self.sites = sites(state);
-            writes = differences(state, &self.sites, (self.admin.is_new_cluster)(), stored);
+            writes = differences(state, &self.sites, (self.server.is_new_cluster)(), stored);
             self.settled =
                 writes.is_empty().then(|| (state.ingress.changes, state.servers.clone()));
         }
@@ -122,7 +123,7 @@ impl Lead {
         };
 
         let job = || Job {
-            client: self.admin.client.clone(),
+            client: self.server.client.clone(),
             guard: self.guard.clone(),
             host: name.to_owned(),
             settings: settings.clone(),
@@ -134,7 +135,8 @@ impl Lead {
             && (!is_patient || late.iter().all(has_problem))
         {
             self.tasks.start(Kind::Probe, name, || {
-                let probe = Probe::new(state, (name, site), &self.admin.name, self.answers.clone());
+                let probe =
+                    Probe::new(state, (name, site), &self.server.name, self.answers.clone());
                 test_name(job(), probe, record.finding.clone()).boxed()
             });
         }

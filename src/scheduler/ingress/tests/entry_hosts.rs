@@ -5,10 +5,10 @@ use fleet_types::ingress::{Entrance, Entry, Served, Settings, Tls};
 use fleet_types::{HostSettings, State};
 
 use super::{NOW, fleet, project, put, route, settle};
-use crate::ingress::dns::Departure;
-use crate::ingress::entries::sites;
-use crate::ingress::records::differences;
-use crate::ingress::view::{outages, problems, view};
+use crate::dns::Departure;
+use crate::entries::sites;
+use crate::records::differences;
+use crate::view::{outages, problems, view};
 use crate::zones::Resolved;
 
 /// Three servers with the addresses 1.2.3.N, and the name `a.b`. h1 is its home.

@@ -1,0 +1,36 @@
+//! Passes the commands of an administrator on to the ingress.
+
+use base::time::wall_seconds;
+use fleet_types::ingress::{IngressChange, IngressView};
+use ingress::Server;
+
+use super::error::AdminError;
+use super::handle::Admin;
+
+impl Admin {
+    /// The settings and the routes of the ingress.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::state`].
+    pub async fn ingress(&self) -> Result<IngressView, AdminError> {
+        let mut view = ingress::view(&self.state().await?, wall_seconds());
+        view.settings.servers_are_entries.get_or_insert((self.is_new_cluster)());
+        Ok(view)
+    }
+
+    /// Carries out a command for the ingress.
+    ///
+    /// # Errors
+    ///
+    /// See [`Server::change`].
+    pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
+        self.for_ingress().change(&self.state().await?, change).await?;
+        self.ingress().await
+    }
+
+    pub(crate) fn for_ingress(&self) -> Server {
+        let Self { client, name, is_new_cluster, .. } = self.clone();
+        Server { client, name, is_new_cluster }
+    }
+}
