@@ -72,8 +72,8 @@ async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
         // Only one seed in forty has the routines.
         return simulate(search, search.from..search.from + 40 * search.seeds, bug).await;
     }
-    if bug.files.contains("/backups/") || bug.files.contains("/images/") {
-        // The simulation makes no backups, and chooses no images.
+    if ["/backups/", "/images/", "/ingress/"].iter().any(|folder| bug.files.contains(folder)) {
+        // The simulation makes no backups, chooses no images, and has no DNS zones.
         return test(search, bug.number);
     }
     if is_in_scheduler(bug) {

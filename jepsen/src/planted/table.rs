@@ -452,6 +452,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "a replica that has lost a key stays unnoticed",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B62",
+        description: "a cluster takes a name back from the one that was restored from its backup",
+        files: "src/scheduler/ingress/dns/plan.rs",
+        symptom: "visitors reach the lost site's old data again",
+        expected: &[Layer::Unit],
+    },
+    Bug {
+        number: "B63",
+        description: "an address stays in DNS while its host serves, although its ports are closed",
+        files: "src/scheduler/ingress/dns/listing.rs",
+        symptom: "some visitors can't connect",
+        expected: &[Layer::Unit],
+    },
 ];
 
 #[cfg(test)]

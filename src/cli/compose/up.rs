@@ -1,12 +1,17 @@
 //! `compose up`, and `create`, which is `up --no-start`.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use anyhow::Result;
 use cli_base::columns::shown;
 use cli_base::console::{Console, DONE, FAILED};
 use compose::Project;
 use deploy::{ChangeRequest, Fleet, FleetSnapshot, UpOptions};
 use fleet_types::api::ProjectView;
+use fleet_types::ingress::NameView;
 use fleet_types::outcome::Expectation;
+use tokio::time::{Instant, sleep};
 
 use super::conversion::Conversions;
 use super::deployment::{confirm_take_over, parse_count, parse_timeout, wait_seconds};
@@ -20,6 +25,10 @@ use super::progress::{Ending, carry_out_in_style, print_dry_run};
 use super::removal::Steps;
 use super::renewal::Renewal;
 use super::subnets;
+
+/// How long `up` waits for the first DNS record of a name, and the pause between its reads.
+const DNS_MAX: Duration = Duration::from_secs(10);
+const DNS_PAUSE: Duration = Duration::from_millis(250);
 
 /// Deploys or updates the project.
 ///
@@ -252,7 +261,7 @@ impl Launch<'_> {
         if ending.code == DONE && !matches!(style, ProgressStyle::Quiet | ProgressStyle::Json) {
             peers::print_spread(snapshot.stored.as_ref(), view, console)?;
             print_strays(snapshot.stored.as_ref(), view, console)?;
-            print_addresses(view, project, console)?;
+            print_addresses(view, &await_dns(fleet, view).await, project, console)?;
             print_new_risks(snapshot, &project.name, console).await?;
         }
         Ok(ending)
@@ -277,8 +286,26 @@ async fn print_new_risks(
     }
 }
 
+/// Gives the leader some time to make the first records of new names, or to find that somebody else has them.
+async fn await_dns(fleet: &Fleet, view: &ProjectView) -> BTreeMap<String, NameView> {
+    let until = Instant::now() + DNS_MAX;
+    let mut names = view.names.clone();
+    while names.values().any(NameView::awaits_records) && Instant::now() < until {
+        sleep(DNS_PAUSE).await;
+        // The deployment has succeeded, and a failed read must not make it look failed.
+        let Ok(Some(view)) = fleet.project(&view.name).await else { break };
+        names = view.names;
+    }
+    names
+}
+
 /// Prints the URLs and what DNS needs for them, the next runs of jobs, and where the published ports are, because that may be any host.
-fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<'_>) -> Result<()> {
+fn print_addresses(
+    view: &ProjectView,
+    names: &BTreeMap<String, NameView>,
+    project: &Project,
+    console: &mut Console<'_>,
+) -> Result<()> {
     const LINES_MAX: usize = 20;
     let own = view
         .containers
@@ -296,8 +323,8 @@ fn print_addresses(view: &ProjectView, project: &Project, console: &mut Console<
         routes
             .any(|(service, route)| route.host == **name && project.services.contains_key(service))
     };
-    for name in view.names.keys().filter(is_own).take(LINES_MAX) {
-        console.print_error(shown(&view.names[name].advice(name)))?;
+    for name in names.keys().filter(is_own).take(LINES_MAX) {
+        console.print_error(shown(&names[name].advice(name)))?;
     }
     for container in own
         .filter(|container| container.is_host_up && !container.report.ports.is_empty())

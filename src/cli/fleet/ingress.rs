@@ -72,6 +72,9 @@ pub(super) struct Renew {
 ///
 /// Compression uses zstd or gzip for HTML, CSS, JavaScript, JSON and other text. Compression, the access log and the probes
 /// are on by default. The image must have "caddy" 2.6 or later in its path.
+///
+/// A change of the configuration restarts a Caddy before 2.11, which ends its connections. With trusted proxies, such a Caddy
+/// also answers routes that have "allow" with status 503.
 #[derive(Debug, clap::Args)]
 pub(super) struct Set {
     #[command(flatten)]
@@ -88,7 +91,7 @@ pub(super) struct Set {
     /// The address to which the authority may write.
     #[arg(long, value_name = "address")]
     email: Option<String>,
-    /// Whether "status" names the host names that don't lead to an entry host.
+    /// Whether "status" tests where host names lead, and only tested addresses get into DNS.
     #[arg(long, value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
     probes: Option<String>,
     /// The addresses or ranges of a CDN or load balancer, with commas between them. Its headers name the visitor.

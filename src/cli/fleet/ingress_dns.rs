@@ -18,6 +18,7 @@ use fleet_types::ingress::{
 use tokio::time::{Instant, sleep};
 
 use crate::ingress::{PATH, send_recent};
+use crate::ingress_records::{Prune, Take, table_of};
 use crate::zone_key::TsigKey;
 
 const CLOUDFLARE: &str = "https://api.cloudflare.com/client/v4";
@@ -38,7 +39,9 @@ pub(super) enum Dns {
     /// The project's existing routes stay.
     Deny(Grant),
     Ls(Ls),
+    Prune(Prune),
     Rm(Rm),
+    Take(Take),
 }
 
 /// Lets the cluster update a DNS zone.
@@ -54,6 +57,16 @@ pub(super) enum Dns {
 /// For rfc2136, create a key with "keymgr -t portolan" (Knot) or "tsig-keygen portolan" (BIND), and add it to the name
 /// server's configuration first. The input can be that key file, ALGORITHM:NAME:SECRET, or only the secret together with
 /// --key-name. The algorithms are hmac-sha256, hmac-sha384 and hmac-sha512.
+///
+/// For exec, Portolan runs your program as the agent's user, with the key on standard input and the zone in `PORTOLAN_ZONE`.
+/// Names are fully qualified without a final dot, and TXT values have no quotes. The program must exit with code 0 within 30
+/// seconds. If it fails, Portolan reports the last line of its standard error. Its arguments are one of these:
+///
+/// "list NAME": print a line "TYPE VALUE" for each record of exactly that name, but not for a wildcard that covers it.
+///
+/// "add NAME TYPE VALUE TTL": add one record, and keep the others. If the record exists, set its TTL.
+///
+/// "remove NAME TYPE VALUE": remove that one record.
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
     #[command(flatten)]
@@ -96,9 +109,9 @@ pub(super) struct Grant {
     args: Vec<String>,
 }
 
-/// Lists the zones and the required records.
+/// Lists the zones and the DNS records.
 ///
-/// The keys of the zones are not shown.
+/// It shows each record that Portolan has made, and what each route needs. The keys of the zones are not shown.
 #[derive(Debug, clap::Args)]
 pub(super) struct Ls {
     #[command(flatten)]
@@ -133,6 +146,8 @@ impl Dns {
             Self::Ls(Ls { args, .. }) if !args.is_empty() => {
                 console.wrong_number_of_arguments(0, args.len())
             }
+            Self::Take(take) => take.run(console).await,
+            Self::Prune(prune) => prune.run(console).await,
             Self::Add(add) => add.run(console).await,
             Self::Allow(grant) => grant.run(true, console).await,
             Self::Deny(grant) => grant.run(false, console).await,
@@ -273,7 +288,8 @@ impl Grant {
 fn list(view: &IngressView, listing: Listing, console: &mut Console<'_>) -> Result<u8> {
     if listing.is_json() {
         // These parts have the same form as in `ingress ls`.
-        let parts = serde_json::json!({"zones": view.zones, "names": view.names, "problems": view.problems});
+        let parts = serde_json::json!({"zones": view.zones, "names": view.names, "problems": view.problems,
+            "records": view.records, "cluster": view.cluster});
         return print_json(&parts, console).map(|()| DONE);
     }
 
@@ -300,14 +316,14 @@ fn list(view: &IngressView, listing: Listing, console: &mut Console<'_>) -> Resu
         console.print(table(&rows))?;
     }
 
+    if let Some(records) = view.records.as_ref().filter(|records| !records.is_empty()) {
+        console.print(format_args!("\n{}\n", table_of(records)))?;
+    }
+    if !view.zones.is_empty() && !view.cluster.is_empty() {
+        console.print(format_args!("This cluster has the id {}.", shown(&view.cluster)))?;
+    }
     for (name, needs) in &view.names {
-        let mut line = needs.advice(name);
-        let absent: Vec<_> =
-            needs.hosts.keys().filter(|host| !needs.published.contains(*host)).cloned().collect();
-        if needs.is_kept && needs.problem.is_none() && !absent.is_empty() {
-            line = format!("{line}; not in DNS now: {}", absent.join(", "));
-        }
-        console.print(shown(&line))?;
+        console.print(shown(&needs.advice(name)))?;
     }
     for problem in &view.problems {
         console.print(format_args!("PROBLEM: {}", shown(problem)))?;
@@ -321,7 +337,7 @@ async fn send(target: &Servers, change: ZoneChange) -> Result<IngressView> {
 }
 
 /// A name as DNS has it: without its last dot, in lower case, and an international one in Punycode.
-fn dns_name(text: &str) -> String {
+pub(super) fn dns_name(text: &str) -> String {
     let text = text.strip_suffix('.').unwrap_or(text).to_lowercase();
     if text.is_ascii() {
         return text;

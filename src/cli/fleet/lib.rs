@@ -12,6 +12,7 @@ pub mod hosts;
 mod ingress;
 mod ingress_dns;
 mod ingress_logs;
+mod ingress_records;
 mod network;
 pub mod setup;
 mod status;

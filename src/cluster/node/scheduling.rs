@@ -37,6 +37,7 @@ pub(super) fn start_server(
 ) -> Option<Admin> {
     let replica = core.role.replica()?.clone();
     let founded = replica.clone();
+    let identified = replica.clone();
     let servers =
         move || -> BTreeSet<_> { replica.status().servers.into_iter().map(|it| it.name).collect() };
     let admin = Admin {
@@ -44,6 +45,7 @@ pub(super) fn start_server(
         name: local.config.node_name.clone(),
         servers: Arc::new(servers),
         is_new_cluster: Arc::new(move || founded.was_founded_with(Feature::EntryFailover)),
+        cluster_id: Arc::new(move || identified.cluster().map(|id| id.to_string())),
         networks: Some(networks.clone()),
         engines: Some(Arc::new(tunnels.clone())),
     };

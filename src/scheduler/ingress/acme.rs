@@ -5,9 +5,13 @@
 //!
 //! If a running entry host doesn't serve the name yet, the order waits for it for up to a minute. With DNS-01, the order waits up
 //! to four minutes until all name servers have the TXT record. If `_acme-challenge.NAME` is a CNAME that leads outside the known
-//! zones, a name other than a wildcard falls back to HTTP-01.
+//! zones, a name other than a wildcard uses HTTP-01.
+//!
+//! HTTP-01 also stands in for a DNS-01 that fails, if port 80 leads here. If the TXT record can't be published, that happens
+//! within the same order. If the authority rejects the record, the order is spent, and the next one begins with HTTP-01.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::time::wall_seconds;
@@ -15,8 +19,8 @@ use client::{Client, Operation, StoreError};
 use fleet_types::ingress::{Bundle, Issued, NAME, Name, Pending, Proof, Settings, Zone, inspect};
 use fleet_types::limits::ERROR_CHARS_MAX;
 use instant_acme::{
-    CertificateIdentifier, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order,
-    OrderStatus, RetryPolicy,
+    AuthorizationState, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType,
+    Error, Identifier, Key, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{Der, PrivatePkcs8KeyDer};
@@ -24,8 +28,9 @@ use tokio::time::timeout;
 
 use super::authority::{Authority, other};
 use super::keys::signing_request;
+use crate::probe::Probe;
 use crate::store;
-use crate::zones::{can_prove, locate_proof, publish_proof, remove_proof};
+use crate::zones::{ZoneError, can_prove, locate_proof, publish_proof, remove_proof};
 
 /// How long an attempt may take.
 const ATTEMPT_MAX: Duration = Duration::from_mins(9);
@@ -47,6 +52,26 @@ pub(crate) struct Job {
     /// The account's key, in PEM.
     pub account: String,
     pub zones: BTreeMap<String, Zone>,
+    pub http: HttpFallback,
+}
+
+/// Whether HTTP-01 may stand in for DNS-01. An attempt that can't work would only use up the authority's limit of failures.
+#[derive(Clone)]
+pub(crate) enum HttpFallback {
+    Impossible,
+    /// The entry hosts serve the name, and probes are turned off.
+    Untested,
+    IfReached(Arc<Probe>),
+}
+
+impl HttpFallback {
+    async fn may_work(&self) -> bool {
+        match self {
+            Self::Impossible => false,
+            Self::Untested => true,
+            Self::IfReached(probe) => probe.run().await.is_none(),
+        }
+    }
 }
 
 impl Job {
@@ -109,7 +134,7 @@ impl Job {
         };
         let mut validated = Ok(());
         if order.state().status == OrderStatus::Pending {
-            validated = self.validate(&mut order).await;
+            validated = self.validate(&mut order, name.is_proof_rejected).await;
         }
         self.withdraw_proof(None).await?;
         validated?;
@@ -188,41 +213,67 @@ impl Job {
     }
 
     /// Answers the challenges of an order: in DNS if the name has a zone, and else through the entry hosts.
-    async fn validate(&self, order: &mut Order) -> Result<(), Error> {
-        let has_zone = self.host.starts_with('*')
-            || can_prove(&self.zones, &self.host).await.map_err(other)?;
-        let (kind, name) = if has_zone {
-            (ChallengeType::Dns01, "the challenge DNS-01")
-        } else {
-            (ChallengeType::Http01, "the challenge HTTP-01")
-        };
+    async fn validate(&self, order: &mut Order, is_proof_rejected: bool) -> Result<(), Error> {
+        let mut uses_dns = !(is_proof_rejected && self.http.may_work().await);
+        if uses_dns {
+            match self.answer_in_dns(order).await? {
+                Ok(has_zone) => uses_dns = has_zone,
+                Err(error) if self.http.may_work().await => {
+                    tracing::warn!(host = self.host, %error, "the challenge DNS-01 has failed; trying HTTP-01");
+                    uses_dns = false;
+                }
+                Err(error) => return Err(other(error)),
+            }
+        }
+        if !uses_dns {
+            answer_over_http(order).await?;
+        }
+
+        // After a failure of either kind, the other one has the next turn.
+        let result = await_validation(order).await;
+        let is_rejected = uses_dns && result.is_err();
+        if is_rejected != is_proof_rejected {
+            self.update(|name| name.is_proof_rejected = is_rejected).await.map_err(other)?;
+        }
+        result
+    }
+
+    /// Returns whether the challenge is in one of the zones. The inner error is that of the zone.
+    async fn answer_in_dns(&self, order: &mut Order) -> Result<Result<bool, ZoneError>, Error> {
+        if !self.host.starts_with('*') {
+            let has_zone = can_prove(&self.zones, &self.host).await;
+            if has_zone != Ok(true) {
+                return Ok(has_zone);
+            }
+        }
 
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization?;
-            if authorization.status != instant_acme::AuthorizationStatus::Pending {
-                continue;
-            }
-            let challenge = authorization.challenge(kind.clone());
-            let mut challenge = challenge.ok_or(Error::Unsupported(name))?;
-            if challenge.status == ChallengeStatus::Pending {
-                if has_zone {
-                    self.prove(challenge.key_authorization().dns_value()).await?;
+            if awaits_answer(&authorization) {
+                let challenge = authorization.challenge(ChallengeType::Dns01);
+                let mut challenge = challenge.ok_or(Error::Unsupported("the challenge DNS-01"))?;
+                if let Err(error) = self.prove(challenge.key_authorization().dns_value()).await? {
+                    return Ok(Err(error));
                 }
                 challenge.set_ready().await?;
             }
         }
-        await_validation(order).await
+        Ok(Ok(true))
     }
 
     /// The record is in the store before it is in the zone, so that the next leader can remove it.
-    async fn prove(&self, value: String) -> Result<(), Error> {
-        let name = locate_proof(&self.zones, &self.host).await.map_err(other)?;
-        let proof = Proof { name, value };
+    ///
+    /// The inner error is that of the zone.
+    async fn prove(&self, value: String) -> Result<Result<(), ZoneError>, Error> {
+        let proof = match locate_proof(&self.zones, &self.host).await {
+            Ok(name) => Proof { name, value },
+            Err(error) => return Ok(Err(error)),
+        };
         self.withdraw_proof(Some(&proof)).await?;
 
         self.update(|name| name.proof = Some(proof.clone())).await.map_err(other)?;
-        publish_proof(&self.zones, &proof).await.map_err(other)
+        Ok(publish_proof(&self.zones, &proof).await)
     }
 
     /// Removes the record of the last challenge, unless it is the `needed` one. After a failure, the next order tries again.
@@ -263,6 +314,28 @@ impl Job {
         })
         .await
     }
+}
+
+/// The entry hosts answer each such challenge without being told.
+async fn answer_over_http(order: &mut Order) -> Result<(), Error> {
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let mut authorization = authorization?;
+        if awaits_answer(&authorization) {
+            let challenge = authorization.challenge(ChallengeType::Http01);
+            challenge.ok_or(Error::Unsupported("the challenge HTTP-01"))?.set_ready().await?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether no earlier attempt has answered any of its challenges.
+fn awaits_answer(authorization: &AuthorizationState) -> bool {
+    authorization.status == AuthorizationStatus::Pending
+        && authorization
+            .challenges
+            .iter()
+            .all(|challenge| challenge.status == ChallengeStatus::Pending)
 }
 
 /// Finds the order of an earlier attempt, unless it has failed or the authority has forgotten it.

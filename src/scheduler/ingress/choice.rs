@@ -141,6 +141,15 @@ pub(crate) fn addresses(state: &State, host: &str) -> Vec<IpAddr> {
     own.into_iter().filter(|address| !is_tunnel(address)).collect()
 }
 
+/// The host of each address at which visitors may reach the cluster.
+pub(crate) fn hosts_by_address(state: &State) -> BTreeMap<IpAddr, String> {
+    let mut hosts = BTreeMap::new();
+    for host in state.hosts.keys() {
+        hosts.extend(addresses(state, host).into_iter().map(|address| (address, host.clone())));
+    }
+    hosts
+}
+
 /// Reads the label `ingress.address`.
 pub fn parse_addresses(text: &str) -> Option<Vec<IpAddr>> {
     let all: Vec<IpAddr> =

@@ -21,7 +21,7 @@ const ROOT_BYTES_MAX: usize = 64 * 1024;
 const PROXIES_MAX: usize = 1000;
 
 impl Server {
-    /// Changes the settings or the zones of the ingress, renews a certificate, or releases a former entry host.
+    /// Changes the settings, the zones or the DNS records of the ingress, renews a certificate, or releases a former entry host.
     ///
     /// # Errors
     ///
@@ -37,6 +37,9 @@ impl Server {
 
         if let Some(change) = &change.zone {
             self.change_zones(state, change).await?;
+        }
+        if let Some(change) = &change.records {
+            self.change_records(state, change).await?;
         }
         if let Some(host) = &change.release {
             self.release(state, host).await?;

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::Raw;
 use fleet_types::ingress::{
-    Addresses, Entry, ForwardAuth, KEY, ROUTES, Route, Settings, Tls, USERS, digest, wildcard_of,
-    zone_of,
+    Addresses, Entry, ForwardAuth, KEY, ROUTES, Route, Settings, Tls, USERS, digest,
+    has_zone_for_challenge, wildcard_of, zone_of,
 };
 use fleet_types::{State, keys};
 
 use super::choice::{Choice, addresses};
+use super::dns::tested_addresses;
 
 /// A route with its owner.
 #[derive(Clone, Debug)]
@@ -47,6 +48,12 @@ impl Site {
 
     pub(crate) fn has_tls(&self) -> bool {
         self.claims.iter().any(|claim| claim.route.tls != Tls::Off)
+    }
+
+    /// Whether a route or the authority depends on port 80.
+    pub(crate) fn needs_http(&self, state: &State, name: &str) -> bool {
+        !has_zone_for_challenge(&state.ingress.zones, name)
+            || self.claims.iter().any(|claim| claim.route.tls == Tls::Off)
     }
 
     /// The end and the key in the store of the own certificate that lasts longest.
@@ -204,8 +211,11 @@ pub(crate) fn entries(
             records.extend(bundle.clone().map(|bundle| (format!("{host}/{KEY}{name}"), bundle)));
         }
     }
+    let mut tested = tested_addresses(state, sites);
     for (host, entry) in entries {
         let entry = Entry {
+            cluster: state.ingress.cluster().to_owned(),
+            tested_addresses: tested.remove(host).unwrap_or_default(),
             image: settings.image.clone(),
             trusted_proxies: settings.trusted_proxies.clone(),
             compression: settings.compression,

@@ -9,14 +9,17 @@ use base::time::{self, wall_seconds};
 use bollard::query_parameters::InspectImageOptions;
 use client::{Operation, Raw, StoreError};
 use engines::{Engines, images};
-use fleet_types::ingress::{Name, Settings, has_zone_for_challenge, is_crowded};
+use fleet_types::ingress::{
+    Conflict, IDENTITY, Name, Settings, has_zone_for_challenge, is_crowded,
+};
 use fleet_types::{Image, Standing, State};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
-use super::acme::Job;
-use super::dns::Dns;
+use super::acme::{HttpFallback, Job};
+use super::dns::Keeper;
 use super::entries::{Site, Sites, is_kept, ready, sites};
+use super::identity::identity;
 use super::probe::{Answers, Probe};
 use super::records::{Writes, differences};
 use super::tasks::{Kind, Tasks};
@@ -48,7 +51,7 @@ pub struct Lead {
     /// Since when the order of a name waits for some of its entry hosts.
     waiting: BTreeMap<String, Instant>,
     answers: Answers,
-    dns: Dns,
+    dns: Keeper,
     tasks: Tasks,
 }
 
@@ -56,7 +59,7 @@ impl Lead {
     /// `guard` is the condition that the leadership lasts.
     pub fn new(server: Server, guard: Operation, engines: Option<Arc<dyn Engines>>) -> Self {
         Self {
-            dns: Dns::new(server.client.clone(), guard.clone(), server.name.clone()),
+            dns: Keeper::new(server.client.clone(), guard.clone(), server.name.clone()),
             server,
             guard,
             engines,
@@ -78,6 +81,16 @@ impl Lead {
             return Writes::new();
         }
         self.looked_at = time::now();
+
+        // All that follows speaks in the cluster's name. After a restore, that is still the source's.
+        if state.ingress.account.is_some()
+            && let Some(id) = (self.server.cluster_id)()
+        {
+            let own = identity(state, &id, wall_seconds());
+            if state.ingress.identity.as_ref() != Some(&own) {
+                return vec![(IDENTITY.to_owned(), Some(Raw::of(&own)))];
+            }
+        }
 
         let mut writes = Writes::new();
         if has_news {
@@ -129,6 +142,7 @@ impl Lead {
             settings: settings.clone(),
             account: account.key.clone(),
             zones: BTreeMap::new(),
+            http: HttpFallback::Impossible,
         };
         if settings.probes
             && has_begun(state, name)
@@ -144,7 +158,7 @@ impl Lead {
         // The challenge in a zone needs no entry host.
         let can_answer =
             has_zone_for_challenge(&state.ingress.zones, name) || !ready.is_empty() && !is_patient;
-        if !can_answer || !site.needs_acme() {
+        if !can_answer || !site.needs_acme() || is_behind_wildcard(state, name, site) {
             return;
         }
         let now = wall_seconds();
@@ -152,7 +166,20 @@ impl Lead {
         if record.due_at(&settings.directory) <= now {
             if !is_crowded(&state.ingress.names, name, &settings.directory, now) {
                 self.tasks.start(Kind::Order, name, || {
-                    order(Job { zones: state.ingress.zones.clone(), ..job() }).boxed()
+                    let http = if name.starts_with('*') || !settings.probes && ready.is_empty() {
+                        HttpFallback::Impossible
+                    } else if settings.probes {
+                        let probe =
+                            Probe::new(state, (name, site), &self.server.name, Answers::default());
+                        HttpFallback::IfReached(Arc::new(Probe {
+                            needs_http: true,
+                            has_tls: false,
+                            ..probe
+                        }))
+                    } else {
+                        HttpFallback::Untested
+                    };
+                    order(Job { zones: state.ingress.zones.clone(), http, ..job() }).boxed()
                 });
             }
         } else if let Some(issued) = issued.filter(|issued| issued.directory == settings.directory)
@@ -192,9 +219,30 @@ impl Lead {
 /// it has none.
 fn has_begun(state: &State, name: &str) -> bool {
     let Some(entrance) = state.ingress.entrances.get(name) else { return false };
-    let awaits_records =
-        is_kept(state, name) && entrance.published.is_empty() && entrance.problem.is_none();
+    let awaits_records = is_kept(state, name)
+        && entrance.published.is_empty()
+        && entrance.problem.is_none()
+        && !entrance.is_alias;
     !name.starts_with('*') && !awaits_records
+}
+
+/// Whether somebody else's wildcard answers for a name, or may do so. The record of a challenge would make the name exist,
+/// and so leave the visitors of that wildcard without an address.
+fn is_behind_wildcard(state: &State, name: &str, site: &Site) -> bool {
+    if !is_kept(state, name) || site.addresses(state).values().all(Vec::is_empty) {
+        return false;
+    }
+    let Some(entrance) = state.ingress.entrances.get(name) else { return true };
+    match &entrance.conflict {
+        Some(conflict) => matches!(conflict, Conflict::Wildcard { .. }),
+        // Until the name has its own records, the challenge would also hide a wildcard that leads here.
+        None => {
+            entrance.made.is_empty()
+                && !entrance.is_alias
+                && entrance.unreached.is_empty()
+                && entrance.problem.is_none()
+        }
+    }
 }
 
 async fn order(job: Job) -> Result<Duration, StoreError> {

@@ -6,7 +6,7 @@
 //!                        `entries`: what a host serves
 //!                        `acme`: certificates
 //!                        `probe`: does DNS point here?
-//!                        `dns`, `listing`: make it point here
+//!                        `dns`, `zones`: make it point here
 //! ```
 //!
 //! **Challenges over HTTP need no state.** The answer to HTTP-01 is the token and the thumbprint of the account's
@@ -20,7 +20,6 @@
 //! - **An attempt is in the store before the authority hears of it**, and so is the key of an order.
 //! - **Without the store, an entry host serves what it has.**
 //! - **A host that has served a name goes on until DNS has left it.**
-//! - **A name whose records the leader keeps never loses its last address.**
 
 mod acme;
 mod authority;
@@ -29,10 +28,10 @@ mod commands;
 mod dns;
 mod entries;
 mod error;
+mod identity;
 pub mod internet;
 mod keys;
 mod leader;
-mod listing;
 mod probe;
 mod records;
 mod server;
@@ -44,6 +43,7 @@ mod view;
 mod zones;
 
 pub use choice::{label, parse_addresses};
+pub use dns::Preview;
 pub use error::CommandError;
 pub use leader::Lead;
 pub use records::{Writes, proxy_images};

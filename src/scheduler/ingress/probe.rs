@@ -4,35 +4,27 @@
 //! host that the leader can't reach by its public address.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use engines::proxy::{ANSWER_MAX, Answer, ask};
+use engines::proxy::{ANSWER_MAX, Answer, OwnCluster, Seen, has_route, look};
 use fleet_types::State;
-use fleet_types::ingress::{Addresses, Tls, has_zone_for_challenge};
+use fleet_types::ingress::Addresses;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 use super::choice::addresses;
 use super::entries::Site;
+use super::zones::Resolver;
 
 /// Maximum number of addresses of a name that are tested.
 const ADDRESSES_MAX: usize = 8;
 /// For how long the answer of an entry host counts for its other names too.
 const SHARING_MAX: Duration = Duration::from_secs(5);
-
-/// What is at an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
-    pub http: Answer,
-    /// Whether port 443 accepts connections.
-    pub has_https: bool,
-}
 
 /// The latest answers of the entry hosts. Without them, a dead host would hold up the test of each name.
 #[derive(Clone, Default)]
@@ -63,6 +55,7 @@ pub(crate) struct Probe {
     pub strangers: Addresses,
     /// The addresses of the leader's host.
     pub own: Vec<IpAddr>,
+    pub cluster: OwnCluster,
     pub answers: Answers,
 }
 
@@ -82,22 +75,50 @@ impl Probe {
         Self {
             name: name.to_owned(),
             has_tls: site.has_tls(),
-            needs_http: !has_zone_for_challenge(&state.ingress.zones, name)
-                || site.claims.iter().any(|claim| claim.route.tls == Tls::Off),
+            needs_http: site.needs_http(state, name),
             hosts: site.addresses(state),
             leaving: site.leaving.iter().map(with_addresses).collect(),
             strangers: strangers.map(with_addresses).collect(),
             own: addresses(state, leader),
+            cluster: OwnCluster {
+                id: state.ingress.cluster().to_owned(),
+                is_named_by_all: site
+                    .hosts()
+                    .iter()
+                    .all(|host| state.ingress.served.contains_key(*host))
+                    && state.ingress.served.values().all(|served| served.names_cluster),
+            },
             answers,
         }
     }
 
     /// Returns what is wrong with the name.
     pub(crate) async fn run(&self) -> Option<String> {
+        let resolver = Resolver::of_host().await;
+        let in_zone = resolver.ask_zone(&self.name).await;
+        let answers = self.look_at_all(&in_zone.clone().unwrap_or_default()).await?;
+        if answers.iter().any(|(_, seen)| seen.http != Answer::Nothing || seen.has_https) {
+            return self.finding(&answers);
+        }
+
+        // The hosts may know the name from /etc/hosts or from a private resolver, as behind a NAT.
         let lookup = tokio::net::lookup_host(format!("{}.:80", self.name));
         let found = timeout(ANSWER_MAX * 3, lookup).await.into_iter().flatten().flatten();
-        let found: BTreeSet<_> = found.map(|address| address.ip()).collect();
+        let mut found: BTreeSet<_> = found.map(|address| address.ip()).collect();
+        match in_zone {
+            Some(in_zone) if found.is_empty() || found == in_zone => return self.finding(&answers),
+            None if found.is_empty() => match resolver.look_past_cache(&self.name).await {
+                // The name exists now, and the test of its addresses has to wait for the resolver.
+                Some(hidden) if hidden.is_empty() => return None,
+                hidden => found = hidden.unwrap_or_default(),
+            },
+            _ => {}
+        }
+        self.finding(&self.look_at_all(&found).await?)
+    }
 
+    /// `None` if the leader has a route to none of these addresses.
+    async fn look_at_all(&self, found: &BTreeSet<IpAddr>) -> Option<Vec<(IpAddr, Seen)>> {
         // A leader that lacks one version of IP must not blame the name.
         let asked: Vec<_> = found.iter().copied().filter(|address| has_route(*address)).collect();
         if asked.is_empty() && !found.is_empty() {
@@ -114,17 +135,17 @@ impl Probe {
         answers.retain(|(address, seen)| {
             address.is_ipv4() || !has_ipv4 || seen.http != Answer::Nothing
         });
-        self.finding(&answers)
+        Some(answers)
     }
 
     async fn look_at(&self, address: IpAddr) -> Seen {
         let look = async {
-            let seen = look(address, &self.name).await;
+            let seen = look(address, &self.name, &self.cluster).await;
             // Not every NAT lets a host reach its own public address.
             let is_behind_nat =
                 self.own.contains(&address) && UdpSocket::bind((address, 0)).is_err();
             if seen.http == Answer::Nothing && is_behind_nat {
-                return look(Ipv4Addr::LOCALHOST.into(), &self.name).await;
+                return look(Ipv4Addr::LOCALHOST.into(), &self.name, &self.cluster).await;
             }
             seen
         };
@@ -157,6 +178,12 @@ impl Probe {
                 (_, Answer::EntryHost) if !is_stranger => {
                     format!("DNS points {name} at {address}, where port 443 is closed")
                 }
+                (Some(host), Answer::OtherCluster) => {
+                    format!("another cluster answers for {name} at {address}, which should be the address of {host}")
+                }
+                (None, Answer::OtherCluster) => {
+                    format!("DNS points {name} at {address}, where another cluster answers; point it at {cure}")
+                }
                 (Some(host), Answer::Nothing) => {
                     format!("port 80 of {host} ({address}) is closed, and DNS points {name} at it")
                 }
@@ -172,19 +199,6 @@ impl Probe {
     }
 }
 
-async fn look(address: IpAddr, name: &str) -> Seen {
-    let (http, https) =
-        tokio::join!(ask(address, name), timeout(ANSWER_MAX, TcpStream::connect((address, 443))));
-    Seen { http, has_https: matches!(https, Ok(Ok(_))) }
-}
-
 fn host_at(hosts: &Addresses, address: IpAddr) -> Option<&String> {
     hosts.iter().find(|(_, addresses)| addresses.contains(&address)).map(|(host, _)| host)
-}
-
-/// Connecting a UDP socket selects the route, and sends nothing.
-fn has_route(address: IpAddr) -> bool {
-    let any: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    UdpSocket::bind((any, 0)).and_then(|socket| socket.connect((address, 80))).is_ok()
 }

@@ -8,8 +8,7 @@ use fleet_types::images::KeptImages;
 use fleet_types::ingress::{ACCOUNT, ENTRANCE, Entrance, NAME, OCCUPIED, SETTINGS, Settings};
 use fleet_types::{Image, State, keys};
 
-use super::dns::hides_wildcard;
-use super::entries::{Sites, entries, serves};
+use super::entries::{Sites, entries, is_kept, serves};
 use super::keys::new_account;
 
 /// The end of the key that keeps hosts from removing the spare copies of Caddy's image. No project has this name.
@@ -68,23 +67,53 @@ pub(crate) fn differences(
 }
 
 fn entrances(state: &State, sites: &Sites) -> Writes {
-    let (stored, none) = (&state.ingress.entrances, Entrance::default());
-    let unused = stored
-        .keys()
-        .filter(|name| !sites.contains_key(*name) && !hides_wildcard(state, sites, name));
-    let mut writes: Writes = unused.map(|name| (format!("{ENTRANCE}{name}"), None)).collect();
+    let (stored, mut writes) = (&state.ingress.entrances, Writes::new());
+    for (name, old) in stored.iter().filter(|(name, _)| !sites.contains_key(*name)) {
+        let mut new = with_records(old);
+        new.hosts.clear();
+        new.forgotten_at.clear();
+        new.forget_findings();
+        // A problem of the provider still concerns the records that stay.
+        if old.conflict.is_none() && !new.made.is_empty() {
+            new.problem.clone_from(&old.problem);
+        }
+
+        if new.made.is_empty() && !new.may_hide_wildcard {
+            writes.push((format!("{ENTRANCE}{name}"), None));
+        } else if new != *old {
+            writes.push((format!("{ENTRANCE}{name}"), Some(Raw::of(&new))));
+        }
+    }
 
     for (name, site) in sites {
-        let old = stored.get(name).unwrap_or(&none);
-        let mut new = old.clone();
+        let old = stored.get(name);
+        let mut new = old.map_or_default(with_records);
         new.hosts.retain(|host| state.hosts.contains_key(host));
         new.hosts.extend(site.chosen.iter().filter(|host| serves(state, host, name)).cloned());
         new.forgotten_at.retain(|host, _| site.leaving.contains(host));
-        if new != *old {
+        new.is_pruned = false;
+
+        // The leader looks at the zone before any host serves, so that `up` can report a conflict.
+        let is_changed = match old {
+            Some(old) => new != *old,
+            None => new != Entrance::default() || is_kept(state, name),
+        };
+        if is_changed {
             writes.push((format!("{ENTRANCE}{name}"), Some(Raw::of(&new))));
         }
     }
     writes
+}
+
+/// Adds the records that the leader of an earlier release has made, which noted only the published ones.
+fn with_records(entrance: &Entrance) -> Entrance {
+    let mut new = entrance.clone();
+    for (host, addresses) in entrance.published.iter().filter(|_| !entrance.is_alias) {
+        for address in addresses {
+            new.made.entry(*address).or_insert_with(|| host.clone());
+        }
+    }
+    new
 }
 
 /// A Caddy that kept trying would take the ports as soon as the other program restarts. So such a host is noted.

@@ -14,6 +14,8 @@ pub struct Server {
     pub name: String,
     /// Returns whether this release has founded the cluster. An upgraded one keeps its earlier defaults.
     pub is_new_cluster: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Returns the cluster's id, once it has one. A restore doesn't change it.
+    pub cluster_id: Arc<dyn Fn() -> Option<String> + Send + Sync>,
 }
 
 impl fmt::Debug for Server {

@@ -21,6 +21,7 @@ pub(crate) enum Kind {
     Image,
     Addresses,
     Departure,
+    Reach,
 }
 
 impl Kind {
@@ -29,7 +30,7 @@ impl Kind {
         match self {
             Self::Order | Self::Advice | Self::Image => 4,
             Self::Addresses => 8,
-            Self::Probe | Self::Departure => 64,
+            Self::Probe | Self::Departure | Self::Reach => 64,
         }
     }
 }
@@ -56,6 +57,14 @@ impl Tasks {
             self.pauses.insert(task, Some(until));
         }
         self.pauses.retain(|_, until| until.is_none_or(|until| until > time::now()));
+    }
+
+    /// Lets a task that has ended run again at once.
+    pub(crate) fn end_pause(&mut self, kind: Kind, name: &str) {
+        let task = (kind, name.to_owned());
+        if self.pauses.get(&task).is_some_and(Option::is_some) {
+            self.pauses.remove(&task);
+        }
     }
 
     /// Starts a task unless it runs or pauses. Returns whether it has started.

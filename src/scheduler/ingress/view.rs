@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::ingress::{
-    DAY, IngressView, Name, NameView, RouteView, Settings, Tls, ZoneView, is_crowded, zone_of,
+    DAY, IngressView, Name, NameView, RecordState, RecordView, RouteView, Settings, Tls, ZoneView,
+    is_crowded, zone_of,
 };
 use fleet_types::limits::ERROR_CHARS_MAX;
 use fleet_types::outcome::{EntryState, UnservedRoute};
 use fleet_types::{IngressProblem, Phase, Project, State, Wanted, date, refused_routes};
 
-use super::choice::Choice;
+use super::choice::{Choice, hosts_by_address};
 use super::entries::{
     Claim, Site, Sites, is_kept, is_outdated, lacks_options, ready, serves, sites,
 };
@@ -20,6 +21,7 @@ use super::entries::{
 /// How long before its end `status` names a certificate, at most.
 const WARNING_SECONDS: u64 = 14 * DAY;
 
+/// The settings, routes, zones and records, with their problems.
 pub fn view(state: &State, now: u64) -> IngressView {
     let (sites, mut routes, mut entry_hosts) = (sites(state), Vec::new(), BTreeSet::new());
     for (name, site) in &sites {
@@ -54,6 +56,8 @@ pub fn view(state: &State, now: u64) -> IngressView {
             .collect(),
         zones: zones(state, &sites),
         knows_zones: true,
+        cluster: state.ingress.cluster().to_owned(),
+        records: Some(records(state, &sites)),
         routes,
         entry_hosts,
         problems,
@@ -82,6 +86,67 @@ fn zones(state: &State, sites: &Sites) -> BTreeMap<String, ZoneView> {
     views
 }
 
+/// All address records that the leader has made, and that are still in their zones as far as it knows.
+fn records(state: &State, sites: &Sites) -> Vec<RecordView> {
+    // A drill has the records of the real cluster.
+    if state.backups.settings.is_drill {
+        return Vec::new();
+    }
+
+    let mut all = Vec::new();
+    for (name, entrance) in &state.ingress.entrances {
+        let record_state = if !is_kept(state, name) {
+            RecordState::Unmanaged
+        } else if sites.contains_key(name) {
+            RecordState::InUse
+        } else {
+            RecordState::NoRoute
+        };
+        for (address, host) in &entrance.made {
+            all.push(RecordView {
+                name: name.clone(),
+                address: *address,
+                host: host.clone(),
+                state: record_state,
+            });
+        }
+    }
+    all
+}
+
+/// The records that lead to addresses which no host of the cluster has any more, one for each name.
+fn dangling_records(state: &State, sites: &Sites) -> Vec<IngressProblem> {
+    let hosts = hosts_by_address(state);
+    let mut dangling = records(state, sites);
+    dangling.retain(|record| !hosts.contains_key(&record.address));
+    dangling.dedup_by(|one, other| one.name == other.name);
+    dangling.into_iter().map(IngressProblem::Dangling).collect()
+}
+
+/// The addresses of entry hosts at which the site was not seen to work. All names have the same ones.
+fn unreached_addresses(state: &State, sites: &Sites) -> Vec<IngressProblem> {
+    let hosts = hosts_by_address(state);
+    let mut problems = BTreeMap::new();
+    for (name, entrance) in state
+        .ingress
+        .entrances
+        .iter()
+        .filter(|(name, _)| sites.contains_key(*name) && is_kept(state, name))
+    {
+        for (address, reach) in &entrance.unreached {
+            let Some(host) = hosts.get(address) else { continue };
+            problems.entry(address).or_insert_with(|| IngressProblem::Unreached {
+                name: name.clone(),
+                host: host.clone(),
+                address: *address,
+                reach: *reach,
+                is_in_dns: entrance.made.contains_key(address),
+            });
+        }
+    }
+    problems.into_values().collect()
+}
+
 fn name_view(state: &State, name: &str, site: &Site) -> NameView {
     let mut view = NameView {
         hosts: site.addresses(state),
@@ -93,7 +158,10 @@ fn name_view(state: &State, name: &str, site: &Site) -> NameView {
         view.is_kept = !entrance.is_alias;
         view.ttl = zone_of(&state.ingress.zones, name)
             .map_or(0, |(_, zone)| entrance.cache_seconds(zone, state.now));
-        view.published = entrance.published.into_keys().collect();
+        view.published = entrance.published.keys().cloned().collect();
+        view.in_dns = Some(entrance.published);
+        view.alias = entrance.alias;
+        view.conflict = entrance.conflict;
         view.problem = entrance.problem;
     }
     view
@@ -145,6 +213,11 @@ pub fn problems(state: &State, now: u64) -> Vec<IngressProblem> {
             problems.extend(of_order(state, &settings, (name, record), now));
         }
     }
+
+    problems.extend(unreached_addresses(state, &sites));
+    problems.extend(dangling_records(state, &sites));
+    let without_routes = state.ingress.entrances.keys().filter(|name| !sites.contains_key(*name));
+    problems.extend(without_routes.filter_map(|name| of_records(state, name)));
 
     // These are only warnings, so they come last.
     problems.extend(sites.iter().flat_map(|(name, site)| of_leaving(state, name, site)));

@@ -1,10 +1,12 @@
 //! What can be wrong in the fleet, and the sentences in which `status` and the web interface report it.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use jiff::Timestamp;
 use units::size;
 
+use crate::ingress::{Reach, RecordState, RecordView};
 use crate::limits::LOSS_STEP;
 use crate::sample::Disk;
 use crate::standby::{Condition, moment};
@@ -124,6 +126,10 @@ pub enum IngressProblem {
     Leaving { name: String, host: String, records: String },
     /// The address records of a name are not as the leader wants them.
     Records { name: String, why: String },
+    /// An entry host serves a name, but no test reaches the site at one of its addresses.
+    Unreached { name: String, host: String, address: IpAddr, reach: Reach, is_in_dns: bool },
+    /// A record that the leader has made leads to an address that no host has any more.
+    Dangling(RecordView),
     /// The service of `forward_auth` is not deployed.
     NoLoginService { url: String, service: String },
     /// Two services claim one route.
@@ -370,6 +376,21 @@ impl fmt::Display for IngressProblem {
                  {records}. Behind a CDN, run \"portolan ingress release {host}\" after the change"
             ),
             Self::Records { name, why } => write!(f, "the DNS records of {name} can't be kept: {why}"),
+            Self::Unreached { name, host, address, reach, is_in_dns } => {
+                let fate = if *is_in_dns { "stays in DNS because no other address works" } else { "is left out of DNS" };
+                write!(
+                    f,
+                    "the address {address} of {host} {fate}, as for {name}: {reach}. Open ports 80 and 443, or correct the label \
+                     ingress.address. If visitors do reach it, run \"portolan ingress set --probes off\""
+                )
+            }
+            Self::Dangling(RecordView { name, address, state, .. }) => {
+                write!(f, "the DNS record of {name} leads to {address}, which no host of this cluster has any more")?;
+                if *state == RecordState::Unmanaged {
+                    write!(f, "; delete it at your DNS provider, and then run \"portolan ingress dns prune {name}\"")?;
+                }
+                Ok(())
+            }
             Self::NoLoginService { url, service } => write!(
                 f,
                 "{url} admits nobody: its login service {service} is not deployed, or is in no network of its own project"

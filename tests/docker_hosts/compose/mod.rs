@@ -43,3 +43,4 @@ mod usage;
 mod volumes;
 mod web;
 mod webhook;
+mod zones;

@@ -149,11 +149,16 @@ impl<'a> Story<'a> {
 
     fn deploy(&self) {
         let up = self.shop.shell("compose up -d --wait");
-        let records = format!(
-            "Portolan keeps DNS for shop.fleet.test: A {} (h1), A ",
-            self.servers[0].address()
-        );
-        assert!(up.contains(&records) && up.contains("(h3)"), "{up:?}");
+        let line = up
+            .stderr
+            .lines()
+            .find(|line| line.starts_with("Portolan keeps DNS for shop.fleet.test: A "));
+        let in_dns = self.dns.records("shop.fleet.test A");
+        for address in self.servers.map(|host| host.address().to_string()) {
+            let is_named =
+                line.unwrap_or_else(|| panic!("{up:?}")).contains(&format!("A {address} "));
+            assert!(!is_named || in_dns.contains(&address), "{up:?}");
+        }
         self.query("create table rows (id int primary key)");
         self.build_site("first");
         self.await_addresses(&self.servers, seconds(30));

@@ -30,6 +30,7 @@ pub(super) fn admin(link: &Link) -> Admin {
         name: link.name.clone(),
         servers,
         is_new_cluster: Arc::new(|| true),
+        cluster_id: Arc::new(|| None),
         networks: None,
         engines: None,
     }

@@ -58,6 +58,8 @@ pub struct Admin {
     pub servers: Arc<dyn Fn() -> BTreeSet<String> + Send + Sync>,
     /// Returns whether this release has founded the cluster. An upgraded one keeps its earlier defaults.
     pub is_new_cluster: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Returns the cluster's id, once it has one.
+    pub cluster_id: Arc<dyn Fn() -> Option<String> + Send + Sync>,
     /// The cluster's networks. A simulation has none.
     pub networks: Option<Directory>,
     /// The way to the hosts' files. A simulation has none.
@@ -338,8 +340,11 @@ impl Admin {
             }
             accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
             if is_dry_run {
+                let dns = self.for_ingress().preview_dns(&state, name, &changed.project).await;
                 assume_data_moved(&mut state, (name, change), standby.record, blob);
                 accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
+                accepted.decisions.extend(dns.decisions);
+                accepted.warnings.extend(dns.warnings);
                 return Ok(accepted);
             }
             changed.project.keeps_keys =

@@ -30,7 +30,7 @@ impl Admin {
     }
 
     pub(crate) fn for_ingress(&self) -> Server {
-        let Self { client, name, is_new_cluster, .. } = self.clone();
-        Server { client, name, is_new_cluster }
+        let Self { client, name, is_new_cluster, cluster_id, .. } = self.clone();
+        Server { client, name, is_new_cluster, cluster_id }
     }
 }

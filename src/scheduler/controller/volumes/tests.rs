@@ -94,6 +94,7 @@ async fn anonymous_volumes_move_only_when_all_servers_are_upgraded() {
             name: "h1".to_owned(),
             servers: Arc::new(BTreeSet::new),
             is_new_cluster: Arc::new(|| true),
+            cluster_id: Arc::new(|| None),
             networks: None,
             engines: None,
         };

@@ -6,11 +6,11 @@
 //!
 //! Caddy 2.6 can't retry a request with a body at a second replica, and uses one connection for all gRPC requests to a service.
 
-use engines::proxy::{PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
+use engines::proxy::{CLUSTER_HEADER, PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
 use fleet_types::ingress::SEGMENTS_MAX;
 use serde_json::{Value, json};
 
-use super::folder::NEEDS_RULE;
+use super::folder::{CLUSTER, NEEDS_RULE};
 use super::json::{FOUND, always, answer, capture, equals, file, not, redirect, status, when};
 use super::rules;
 use super::setup::Setup;
@@ -127,8 +127,15 @@ fn logs() -> Value {
 fn probe(setup: &Setup) -> Value {
     // Caddy 2.8 has renamed this variable.
     let unlogged = always(&json!({ "handler": "vars", "log_skip": true, "skip_log": true }));
-    let response = json!({ "body": PROBE_ANSWER, "headers": { SETUP_HEADER: [setup.id()] } });
-    when(&json!({ "path": [PROBE_PATH] }), &[unlogged, answer(response)])
+    let headers = json!({ SETUP_HEADER: [setup.id()], "Cache-Control": ["no-store"] });
+    let anonymous = json!({ "body": PROBE_ANSWER, "headers": headers });
+
+    // The cluster is no part of the setup, so that an upgrade needs no reload. Caddy names it from its next start on.
+    let mut named = anonymous.clone();
+    named["headers"][CLUSTER_HEADER] = json!(["{http.regexp.cluster.1}"]);
+    let name = when(&capture("cluster", FOUND, "=([0-9a-f]+)$"), &[answer(named)]);
+    let name = when(&file(&format!("{MOUNT}/{CLUSTER}"), &["/=*"]), &[name]);
+    when(&json!({ "path": [PROBE_PATH] }), &[unlogged, name, answer(anonymous)])
 }
 
 /// Matches the first of these files that the request's site has.

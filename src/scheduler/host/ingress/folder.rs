@@ -13,6 +13,7 @@
 //! | `authorities/HASH` | the certificates with which Caddy checks a service |
 //! | `boot` | the id of the boot in which the kernel balances these addresses |
 //! | `hosts/NAME/=THUMBPRINT` | none; the name's challenges are answered |
+//! | `cluster/=ID` | none; it is the cluster that the answer to a probe names |
 //! | `keys/NAME` | the certificate and its key |
 //!
 //! Caddy takes the first file of a route in the alphabet, and so the address if there is one. That works
@@ -32,6 +33,8 @@ use fleet_types::ingress::{Bundle, Entry, ForwardAuth, Route, digest, is_site};
 pub(super) const CONFIGURATION: &str = "caddy.json";
 pub(super) const VERSION: &str = "version";
 const BOOT: &str = "boot";
+/// The folder with the id of the cluster.
+pub(super) const CLUSTER: &str = "cluster";
 /// The folder with the copies behind sticky routes.
 pub(super) const COPIES: &str = "copies";
 /// The folder with the login services of routes.
@@ -71,6 +74,9 @@ pub(super) fn files(
     addresses: &Addresses,
 ) -> Files {
     let mut files = Files::from([(BOOT.into(), boot_id())]);
+    if !entry.cluster.is_empty() && entry.cluster.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        files.insert(format!("{CLUSTER}/={}", entry.cluster).into(), String::new());
+    }
     for route in entry.routes.iter().filter(|route| route.is_valid()) {
         let Route { host, path, target, port, options, .. } = route;
         let (host, scheme) = (file_name(host), route.scheme());

@@ -14,7 +14,7 @@ use base::time;
 use bollard::Docker;
 use bollard::query_parameters::InspectImageOptions;
 use client::{Client, Raw, Record as _, StoreError, Watcher};
-use engines::proxy::running_setup;
+use engines::proxy::{LocalProxy, local_proxy};
 use engines::{found, images};
 use fleet_types::ingress::{Bundle, Entry, KEY, ROUTES, Route, Served, USERS, Users};
 use fleet_types::keys;
@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::container::{Container, Found, Problem};
 use super::folder::{Addresses, CONFIGURATION, COPIES, Files, VERSION};
 use super::setup::{Local, Setup};
+use super::witness::Witness;
 use super::{caddy, folder};
 use crate::store;
 
@@ -84,6 +85,7 @@ impl EntryHost {
     async fn follow(&self) {
         let mut watcher = store::records_of::<Raw>(&self.client, keys::ENTRY, &self.name).watch();
         let mut keeper = Keeper::new(self);
+        let mut witness = Witness::default();
         let (mut failing_since, mut last_problem) = (None, LastProblem::default());
         let path = self.folder.clone();
         if let Err(error) = on_disk(move || folder::forget_addresses(&path)).await {
@@ -100,11 +102,17 @@ impl EntryHost {
                 watcher.next().await;
                 continue;
             };
+            let seen =
+                witness.follow(orders.as_ref().map_or(&Entry::default(), |orders| &orders.entry));
             if orders.is_none() && !self.folder.exists() && keeper.reported.is_none() {
                 watcher.next().await;
                 continue;
             }
-            let mut served = Served { options: Some(BTreeMap::new()), ..Served::default() };
+            let mut served = Served {
+                options: Some(BTreeMap::new()),
+                reach: Some(seen.clone()),
+                ..Served::default()
+            };
             let addresses = self.addresses(orders.as_ref());
             let result = match &orders {
                 Some(orders) => keeper.serve(orders, &addresses, &mut served).await,
@@ -130,6 +138,7 @@ impl EntryHost {
             tokio::select! {
                 () = sleep(pause.clamp(RETRY_PAUSE, LOOK_INTERVAL)) => {}
                 () = self.addresses_changed(orders.as_ref(), &addresses) => {}
+                () = witness.changed(&seen) => {}
                 _ = watcher.next() => {
                     failing_since = failing_since.filter(|since| since.elapsed() > PATIENCE);
                 }
@@ -290,6 +299,8 @@ impl<'a> Keeper<'a> {
         if !matches!(loaded, Err(Problem::Silent)) {
             served.names.clone_from(&entry.names);
         }
+        served.names_cluster = !entry.cluster.is_empty()
+            && loaded.as_ref().is_ok_and(|proxy| proxy.cluster == entry.cluster);
         loaded?;
         let mut options = entry.options.clone();
         for rule in setup.rules.iter().filter(|rule| setup.is_too_old_for(rule)) {
@@ -349,7 +360,7 @@ impl<'a> Keeper<'a> {
     /// Takes a report from before a boot back, unless Caddy answers. The first pass may take long, and the leader would
     /// lead visitors to this host meanwhile.
     async fn withdraw_old_report(&mut self) -> Result<(), StoreError> {
-        if running_setup().await.is_some() {
+        if local_proxy().await.is_some() {
             return Ok(());
         }
 
@@ -415,16 +426,20 @@ async fn write_folder(
 }
 
 /// Reloads Caddy unless it answers that it has this setup.
-async fn load(container: &Container<'_>, setup: &Setup) -> Result<(), Problem> {
+async fn load(container: &Container<'_>, setup: &Setup) -> Result<LocalProxy, Problem> {
     let id = setup.id();
-    if running_setup().await.ok_or(Problem::Silent)? == id {
-        return Ok(());
+    let running = local_proxy().await.ok_or(Problem::Silent)?;
+    if running.setup == id {
+        return Ok(running);
     }
     tracing::info!("reloading Caddy, because options of routes or settings have changed");
     container.reload(setup.is_recent).await?;
     let loaded = async {
-        while running_setup().await.as_ref() != Some(&id) {
-            sleep(RETRY_PAUSE).await;
+        loop {
+            match local_proxy().await {
+                Some(running) if running.setup == id => return running,
+                _ => sleep(RETRY_PAUSE).await,
+            }
         }
     };
     timeout(RELOAD_MAX, loaded).await.or(Err(Problem::NotReloaded))

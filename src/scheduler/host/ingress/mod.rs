@@ -19,6 +19,7 @@ mod json;
 mod login;
 mod rules;
 mod setup;
+mod witness;
 
 pub use container::{HTTP_PORT, HTTPS_PORT, remove_proxy};
 pub use host::EntryHost;

@@ -12,7 +12,7 @@ use crate::view::{outages, problems, view};
 use crate::zones::Resolved;
 
 /// Three servers with the addresses 1.2.3.N, and the name `a.b`. h1 is its home.
-pub(super) fn servers() -> State {
+pub(crate) fn servers() -> State {
     let mut state = fleet();
     for (number, (name, host)) in (1..).zip(&mut state.hosts) {
         (host.id, host.address) = (name.clone(), format!("1.2.3.{number}"));
@@ -28,7 +28,7 @@ pub(super) fn servers() -> State {
 }
 
 /// Each entry host reports that it serves what it should.
-pub(super) fn serve(state: &mut State) {
+pub(crate) fn serve(state: &mut State) {
     settle(state);
     for (key, raw) in state.ingress.entries.clone() {
         let Some(host) = key.strip_suffix("/routes") else { continue };

@@ -1,25 +1,25 @@
 //! The pure parts: who gets which key, the claims, the back-off, and the files of an entry host.
 
 mod entry_hosts;
-mod failover;
 
 use std::collections::BTreeMap;
 
 use client::{Raw, Record};
-use engines::proxy::Answer;
+use engines::proxy::{Answer, Seen};
 use fleet_types::ingress::{
-    Bundle, DAY, Entry, HOUR, Issued, Name, Pending, Route, Served, Settings, Tls, check_claims,
-    inspect, is_crowded,
+    Bundle, DAY, Entry, HOUR, IngressChange, Issued, Name, Pending, Route, Served, Settings, Tls,
+    check_claims, inspect, is_crowded,
 };
 use fleet_types::{Host, HostSettings, Project, Service, State};
 
-use super::commands::{IngressChange, apply, hurry};
+pub(crate) use self::entry_hosts::{serve, servers};
+use super::commands::{apply, hurry};
 use super::entries::sites;
-use super::probe::{Probe, Seen};
+use super::probe::Probe;
 use super::records::differences;
 use super::view::{problems, unserved};
 
-const NOW: u64 = 1_800_000_000;
+pub(crate) const NOW: u64 = 1_800_000_000;
 const DIRECTORY: &str = "https://authority.test/";
 
 /// A certificate that has signed itself, from 2020 to 2060.
@@ -34,7 +34,7 @@ fn certificate(name: &str) -> Bundle {
     Bundle { chain: parameters.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
 }
 
-fn route(host: &str, path: &str, tls: Tls) -> Route {
+pub(crate) fn route(host: &str, path: &str, tls: Tls) -> Route {
     let (network, target) = ("n".to_owned(), "web.n".to_owned());
     Route {
         host: host.to_owned(),
@@ -47,7 +47,7 @@ fn route(host: &str, path: &str, tls: Tls) -> Route {
     }
 }
 
-fn project(routes: &[Route]) -> Project {
+pub(crate) fn project(routes: &[Route]) -> Project {
     let service = Service { routes: routes.to_vec(), ..Service::default() };
     let services = [("web".to_owned(), service)].into();
     Project { home: "h1".to_owned(), services, ..Project::default() }
@@ -58,7 +58,7 @@ fn issued(lifetime: u64, now: u64) -> Issued {
     Issued { directory, obtained_at: now, not_before: now, not_after, ..Issued::default() }
 }
 
-fn put(state: &mut State, key: &str, record: &impl Record) {
+pub(crate) fn put(state: &mut State, key: &str, record: &impl Record) {
     state.apply(key, Some((&Raw::of(record), 1)));
 }
 
@@ -72,7 +72,7 @@ fn fleet() -> State {
 }
 
 /// Carries out the leader's writes until it has none, and returns the keys of the entry hosts.
-fn settle(state: &mut State) -> String {
+pub(crate) fn settle(state: &mut State) -> String {
     for _ in 0..4 {
         let blob = |key: &str| (key == "blob/shop/secret").then(|| Raw("own".into()));
         let writes = differences(state, &sites(state), false, blob);
@@ -222,6 +222,9 @@ fn status_names_what_an_administrator_must_mend() {
     assert!(seen(1, Answer::EntryHost, false).unwrap().ends_with("port 443 is closed"));
     assert!(found(2, Answer::EntryHost).unwrap().contains("192.0.2.2, which is no entry host"));
     assert_eq!(found(9, Answer::EntryHost), None);
+    for last in [1, 9] {
+        assert!(found(last, Answer::OtherCluster).unwrap().contains("another cluster answers"));
+    }
     assert!(found(1, Answer::Nothing).unwrap().starts_with("port 80 of h1 (192.0.2.1) is closed"));
     assert!(found(9, Answer::Other).unwrap().contains("192.0.2.9, which is no entry host"));
 }

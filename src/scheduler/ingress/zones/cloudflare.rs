@@ -139,6 +139,12 @@ impl<'a> Cloudflare<'a> {
         self.send(Method::PATCH, url, Some(json!({ "ttl": ttl })), &[]).await.map(drop)
     }
 
+    pub(super) async fn set_text(&self, record: &Record, text: &Data) -> Result<(), ZoneError> {
+        let url = self.url(&["zones", self.zone_id, "dns_records", &record.id])?;
+        let body = json!({ "content": format!("\"{text}\"") });
+        self.send(Method::PATCH, url, Some(body), &[]).await.map(drop)
+    }
+
     pub(super) async fn remove(&self, record: &Record) -> Result<(), ZoneError> {
         let url = self.url(&["zones", self.zone_id, "dns_records", &record.id])?;
         self.send(Method::DELETE, url, None, &MISSING).await.map(drop)

@@ -17,26 +17,26 @@ const CALL_MAX: Duration = Duration::from_secs(30);
 
 /// The content of a record of one of the types that matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Data {
+pub(crate) enum Data {
     Address(IpAddr),
     Text(String),
     Alias(String),
 }
 
 impl Data {
-    /// Reads a record as the API of a provider has it. `None` for other types.
+    /// Reads a record as the API of a provider has it. `None` for other types. The strings of a long text are joined.
     pub(super) fn parse(kind: &str, content: &str) -> Result<Option<Self>, ZoneError> {
         let invalid = |_| ZoneError::failed(format!("{content:?} is no address"));
         Ok(match kind.to_ascii_uppercase().as_str() {
             "A" | "AAAA" => Some(Self::Address(content.parse().map_err(invalid)?)),
-            "TXT" => Some(Self::Text(content.trim_matches('"').to_owned())),
+            "TXT" => Some(Self::Text(content.trim_matches('"').replace("\" \"", ""))),
             "CNAME" => Some(Self::Alias(content.trim_end_matches('.').to_ascii_lowercase())),
             _ => None,
         })
     }
 
     /// The type of the record.
-    pub(super) fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Address(IpAddr::V4(_)) => "A",
             Self::Address(IpAddr::V6(_)) => "AAAA",
@@ -57,12 +57,23 @@ impl fmt::Display for Data {
 
 /// A record of one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
+pub(crate) struct Record {
     pub data: Data,
     /// Cloudflare's id of the record.
     pub id: String,
     /// Whether visitors go through Cloudflare's proxy.
     pub is_proxied: bool,
+}
+
+impl Record {
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        if let Data::Address(address) = self.data { Some(address) } else { None }
+    }
+
+    /// The target, if this is a CNAME.
+    pub(crate) fn alias(&self) -> Option<&str> {
+        if let Data::Alias(target) = &self.data { Some(target) } else { None }
+    }
 }
 
 impl From<Data> for Record {
@@ -83,7 +94,7 @@ pub(crate) enum ZoneError {
 }
 
 impl ZoneError {
-    pub(super) fn failed(why: impl fmt::Display) -> Self {
+    pub(crate) fn failed(why: impl fmt::Display) -> Self {
         Self::Failed(why.to_string())
     }
 }
@@ -95,14 +106,14 @@ enum Backend<'a> {
 }
 
 /// The records of one zone.
-pub(super) struct Editor<'a> {
+pub(crate) struct Editor<'a> {
     backend: Backend<'a>,
     zone: &'a Zone,
 }
 
 impl<'a> Editor<'a> {
     /// Sends no request yet.
-    pub(super) async fn open(name: &'a str, zone: &'a Zone) -> Result<Self, ZoneError> {
+    pub(crate) async fn open(name: &'a str, zone: &'a Zone) -> Result<Self, ZoneError> {
         let key = zone.key.0.as_str();
         let backend = match &zone.provider {
             Provider::Cloudflare { endpoint, id } => {
@@ -119,7 +130,7 @@ impl<'a> Editor<'a> {
     }
 
     /// The records of exactly this name. Those of a wildcard that covers it are not among them.
-    pub(super) async fn list(&self, name: &str) -> Result<Vec<Record>, ZoneError> {
+    pub(crate) async fn list(&self, name: &str) -> Result<Vec<Record>, ZoneError> {
         self.call(async {
             match &self.backend {
                 Backend::Cloudflare(api) => api.list(name).await,
@@ -130,7 +141,7 @@ impl<'a> Editor<'a> {
         .await
     }
 
-    pub(super) async fn add(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
+    pub(crate) async fn add(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
         let ttl = self.zone.ttl;
         self.call(async {
             match &self.backend {
@@ -143,18 +154,45 @@ impl<'a> Editor<'a> {
     }
 
     /// Gives a record of [`Self::list`] the zone's TTL.
-    pub(super) async fn renew_ttl(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
+    pub(crate) async fn renew_ttl(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
         match &self.backend {
             Backend::Cloudflare(api) => self.call(api.set_ttl(record, self.zone.ttl)).await,
             Backend::NameServer(server) => {
-                self.call(server.set_ttl(name, &record.data, self.zone.ttl)).await
+                self.call(server.replace(name, &record.data, &record.data, self.zone.ttl)).await
             }
             Backend::Program(_) => self.add(name, record).await,
         }
     }
 
+    /// Gives a TXT record another text, in one step if the provider can. The name never has neither of them.
+    pub(crate) async fn replace(
+        &self,
+        name: &str,
+        record: &Record,
+        text: &Data,
+    ) -> Result<(), ZoneError> {
+        match &self.backend {
+            // A record that was added just now has no id yet.
+            Backend::Cloudflare(api) if record.id.is_empty() => {
+                let listed =
+                    self.list(name).await?.into_iter().find(|listed| listed.data == record.data);
+                let missing =
+                    || ZoneError::failed(format!("a new TXT record of {name} is not listed"));
+                self.call(api.set_text(&listed.ok_or_else(missing)?, text)).await
+            }
+            Backend::Cloudflare(api) => self.call(api.set_text(record, text)).await,
+            Backend::NameServer(server) => {
+                self.call(server.replace(name, &record.data, text, self.zone.ttl)).await
+            }
+            Backend::Program(_) => {
+                self.add(name, &text.clone().into()).await?;
+                self.remove(name, record).await
+            }
+        }
+    }
+
     /// `record` comes from [`Self::list`].
-    pub(super) async fn remove(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
+    pub(crate) async fn remove(&self, name: &str, record: &Record) -> Result<(), ZoneError> {
         self.call(async {
             match &self.backend {
                 Backend::Cloudflare(api) => api.remove(record).await,

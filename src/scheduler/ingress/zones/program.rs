@@ -1,4 +1,4 @@
-//! The provider `exec`: a program of the administrator. `docs/https.md` describes its arguments.
+//! The provider `exec`: a program of the administrator. The help of `ingress dns add` describes its arguments.
 
 use std::process::Stdio;
 

@@ -6,13 +6,12 @@ use std::time::Duration;
 use base::time;
 use fleet_types::ingress::{Proof, Zone, challenge_of, zone_of};
 use futures::future::{join_all, try_join_all};
-use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
 use super::editor::{Data, Editor, ZoneError};
-use super::lookup::{PORT, name_servers};
+use super::lookup::{PORT, Resolver, is_answer};
 use super::wire::{ask, data_of, question};
 
 /// Maximum number of CNAMEs that are followed.
@@ -60,7 +59,8 @@ pub(crate) async fn publish_proof(
         editor.add(name, &data.clone().into()).await?;
     }
 
-    let servers = name_servers(zone_of(zones, name).map_or(name.as_str(), |(zone, _)| zone)).await;
+    let zone = zone_of(zones, name).map_or(name.as_str(), |(zone, _)| zone);
+    let servers = Resolver::of_host().await.name_servers(zone).await;
     if servers.is_empty() {
         sleep(BLIND_WAIT).await;
     }
@@ -109,9 +109,7 @@ async fn has_record(server: &str, name: &str, data: &Data) -> Option<bool> {
     let answers =
         join_all(addresses.take(SERVERS_MAX).map(|address| ask(address, &question))).await;
 
-    let answers = answers.into_iter().flatten().filter(|answer| {
-        matches!(answer.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
-    });
+    let answers = answers.into_iter().flatten().filter(is_answer);
     let results = answers.map(|answer| {
         answer.answers.iter().any(|record| data_of(&record.data).as_ref() == Some(data))
     });

@@ -14,6 +14,8 @@ use super::wire::{data_of, full_name, over_tcp, question};
 
 /// By how many seconds the clocks of both ends may differ. Source: RFC 8945, section 10.
 const FUDGE: u16 = 300;
+/// Maximum length of one string of a TXT record. Source: RFC 1035, section 3.3.
+const STRING_BYTES_MAX: usize = 255;
 
 type Result<T> = std::result::Result<T, ZoneError>;
 
@@ -84,9 +86,10 @@ impl<'a> NameServer<'a> {
         self.change([removal(name, data)?]).await
     }
 
-    /// Knot ignores the addition of a record that it has. One update is atomic, so the name has no gap.
-    pub(super) async fn set_ttl(&self, name: &str, data: &Data, ttl: u32) -> Result<()> {
-        self.change([removal(name, data)?, record(name, data, ttl)?]).await
+    /// One update is atomic, so the name has no gap. This also sets a TTL, because Knot ignores the addition of a record
+    /// that it has.
+    pub(super) async fn replace(&self, name: &str, old: &Data, new: &Data, ttl: u32) -> Result<()> {
+        self.change([removal(name, old)?, record(name, new, ttl)?]).await
     }
 
     async fn change(&self, records: impl IntoIterator<Item = rr::Record>) -> Result<()> {
@@ -157,9 +160,9 @@ fn removal(name: &str, data: &Data) -> Result<rr::Record> {
 fn record(name: &str, data: &Data, ttl: u32) -> Result<rr::Record> {
     let data = match data {
         Data::Address(address) => RData::from(*address),
-        Data::Text(text) => {
-            RData::TXT(TXT::try_new([text.as_bytes()].into_iter()).map_err(ZoneError::failed)?)
-        }
+        Data::Text(text) => RData::TXT(
+            TXT::try_new(text.as_bytes().chunks(STRING_BYTES_MAX)).map_err(ZoneError::failed)?,
+        ),
         Data::Alias(_) => return Err(ZoneError::failed("Portolan writes no CNAME")),
     };
     Ok(rr::Record::from_rdata(full_name(name).map_err(ZoneError::failed)?, ttl, data))

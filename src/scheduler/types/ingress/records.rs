@@ -5,6 +5,7 @@
 //! | `ingress/settings` | [`Settings`] | an administrator; at first the leader | |
 //! | `ingress/claims` | nothing; each command for a project with routes changes its version | an administrator | |
 //! | `ingress/account` | [`Account`] | the leader | |
+//! | `ingress/identity` | [`Identity`] | the leader | |
 //! | `ingress/name/NAME` | [`Name`] | the leader | |
 //! | `ingress/zone/ZONE` | [`Zone`] | an administrator | |
 //! | `ingress/entrance/NAME` | [`Entrance`] | the leader | |
@@ -16,12 +17,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 use record::{Raw, Record};
 use serde::{Deserialize, Serialize};
 
 use super::advice::Addresses;
+use super::ownership::{Conflict, Identity, Reach};
 use super::route::Route;
 use super::zone::Zone;
 use crate::keys;
@@ -36,6 +39,8 @@ pub const SETTINGS: &str = "ingress/settings";
 pub const CLAIMS: &str = "ingress/claims";
 /// The key of the [`Account`].
 pub const ACCOUNT: &str = "ingress/account";
+/// The key of the [`Identity`].
+pub const IDENTITY: &str = "ingress/identity";
 /// The beginning of the key of each [`Name`].
 pub const NAME: &str = "ingress/name/";
 /// The beginning of the key of each [`Zone`].
@@ -154,6 +159,9 @@ pub struct Name {
     /// The record for the challenge DNS-01 that may be in its zone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proof: Option<Proof>,
+    /// Whether the authority has rejected that record in the last order, so that the next one tries HTTP-01.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_proof_rejected: bool,
 }
 
 /// A TXT record that answers a challenge.
@@ -166,7 +174,7 @@ pub struct Proof {
     pub value: String,
 }
 
-/// The hosts to which DNS may lead the visitors of a host name. It ends with the name's routes.
+/// The hosts to which DNS may lead the visitors of a host name. It ends with the name's routes and records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entrance {
@@ -188,9 +196,39 @@ pub struct Entrance {
     pub written_ttl: u32,
     /// When no resolver has them with an earlier TTL any more, in seconds since 1970.
     pub earlier_ttl_ends_at: u64,
+    /// Each address record that the leader has made or is about to make, with the host that had the address then.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub made: BTreeMap<IpAddr, String>,
+    /// The target of the name's CNAME.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alias: Option<String>,
+    /// The addresses whose hosts serve the name, but at which no test has reached the site.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreached: BTreeMap<IpAddr, Reach>,
+    /// Who else gets the visitors. `problem` has the same in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<Conflict>,
+    /// The conflict that an administrator has decided for this cluster, until the leader has carried that out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consent: Option<Conflict>,
+    /// Whether the name was taken from somebody else's wildcard before. So `down` and `up` need no second hand-over.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_hide_wildcard: bool,
+    /// Whether an administrator wants the records deleted. The name has no route then.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_pruned: bool,
 }
 
 impl Entrance {
+    /// Forgets what holds only while the leader keeps the records for a route.
+    pub fn forget_findings(&mut self) {
+        self.failed.clear();
+        self.unreached.clear();
+        self.problem = None;
+        self.conflict = None;
+        self.consent = None;
+    }
+
     /// For how long resolvers may keep the records that the leader has written, in seconds.
     pub fn cache_seconds(&self, zone: &Zone, now: u64) -> u32 {
         let earlier = self.earlier_ttl_ends_at.saturating_sub(now).try_into().unwrap_or(u32::MAX);
@@ -253,6 +291,12 @@ pub struct Entry {
     pub compression: bool,
     /// See [`Settings::access_log`].
     pub access_log: bool,
+    /// See [`Identity::cluster`]. Caddy names it in the answer to a probe.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub cluster: String,
+    /// The addresses of entry hosts that this host tests.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub tested_addresses: BTreeSet<IpAddr>,
 }
 
 /// What an entry host reports.
@@ -276,6 +320,12 @@ pub struct Served {
     /// The id of the image that its proxy runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_id: Option<String>,
+    /// Whether its proxy names the cluster in the answer to a probe. One that an earlier release has started doesn't.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub names_cluster: bool,
+    /// What it has found at the [`Entry::tested_addresses`]; `None` if its agent is too old to test them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reach: Option<BTreeMap<IpAddr, Reach>>,
 }
 
 /// All records of the ingress.
@@ -285,6 +335,8 @@ pub struct Records {
     pub settings: Option<Settings>,
     /// `None` until the first certificate is needed.
     pub account: Option<Account>,
+    /// `None` until the cluster has an account.
+    pub identity: Option<Identity>,
     /// The records of the host names.
     pub names: BTreeMap<String, Name>,
     /// The zones that the leader may change.
@@ -308,6 +360,11 @@ impl fmt::Debug for Records {
 }
 
 impl Records {
+    /// See [`Identity::cluster`]. It is empty until the cluster has an identity.
+    pub fn cluster(&self) -> &str {
+        self.identity.as_ref().map_or("", |identity| &identity.cluster)
+    }
+
     /// Takes any record of the scheduler; `None` if it is gone. Returns whether it could be read.
     pub fn apply(&mut self, key: &str, raw: Option<&Raw>) -> bool {
         let is_frequent = [keys::STATUS, keys::ASSIGN, keys::PROGRESS];
@@ -326,6 +383,8 @@ impl Records {
             // A host writes this, so it must not be able to stop the leader.
             put(&mut self.served, host, raw);
             true
+        } else if key == IDENTITY {
+            replace(&mut self.identity, raw)
         } else if key == SETTINGS {
             replace(&mut self.settings, raw)
         } else {

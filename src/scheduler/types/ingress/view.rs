@@ -1,11 +1,13 @@
 //! What an administrator sees and changes of the ingress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::advice::NameView;
+use super::ownership::Conflict;
 use super::records::Settings;
 use super::zone::{ZoneChange, ZoneView};
 
@@ -29,6 +31,50 @@ pub struct IngressView {
     pub passed_over: BTreeMap<String, String>,
     /// False in the answer of an earlier release, which would drop the commands for zones and entry hosts.
     pub knows_zones: bool,
+    /// The id by which other clusters name this one. It is empty before the first route.
+    pub cluster: String,
+    /// The address records that the leader has made; `None` in the answer of an earlier release.
+    pub records: Option<Vec<RecordView>>,
+}
+
+/// An address record that the leader has made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordView {
+    /// The host name.
+    pub name: String,
+    /// The address.
+    pub address: IpAddr,
+    /// The host that had this address when the record was made. It is empty if that is not known.
+    pub host: String,
+    /// Whether the record is still needed.
+    pub state: RecordState,
+}
+
+/// Whether an address record is still needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordState {
+    /// Its name has a route.
+    InUse,
+    /// Its name has none. The leader deletes it when its host leaves the cluster.
+    NoRoute,
+    /// The leader no longer keeps the addresses of its zone.
+    Unmanaged,
+}
+
+/// A command for address records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordChange {
+    /// Gives the visitors of a name to this cluster.
+    Take {
+        /// The host name.
+        name: String,
+        /// Who gets them now, as the administrator has seen it.
+        from: Conflict,
+    },
+    /// Deletes the records of these names, which have no routes. It only forgets [unmanaged](RecordState::Unmanaged) ones.
+    Prune(BTreeSet<String>),
 }
 
 /// A route with its state.
@@ -82,4 +128,7 @@ pub struct IngressChange {
     /// A command for zones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<ZoneChange>,
+    /// A command for address records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records: Option<RecordChange>,
 }

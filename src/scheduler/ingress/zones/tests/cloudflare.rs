@@ -14,16 +14,16 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{KEY, addresses, mark_of, zone};
+use super::{KEY, zone};
 use crate::zones::commands::try_key;
-use crate::zones::{Written, ZoneError, renew_ttl, write_addresses};
+use crate::zones::{Editor, ZoneError};
 
 /// The mock has short pages, whatever a client asks for.
 const RECORDS_A_PAGE: usize = 2;
 
 #[derive(Default)]
-struct Account {
-    records: Vec<Value>,
+pub(crate) struct Account {
+    pub records: Vec<Value>,
     last_id: u32,
     /// The status and the body of all further answers.
     fault: Option<(StatusCode, String)>,
@@ -74,7 +74,9 @@ async fn answer(
         ("PATCH", path) => {
             let id = path.strip_prefix("/v4/zones/z1/dns_records/").unwrap();
             let record = account.records.iter_mut().find(|own| own["id"] == id).unwrap();
-            record["ttl"] = serde_json::from_str::<Value>(&body).unwrap()["ttl"].take();
+            for (field, value) in serde_json::from_str::<BTreeMap<String, Value>>(&body).unwrap() {
+                record[field] = value;
+            }
         }
         ("DELETE", path) => {
             let id = path.strip_prefix("/v4/zones/z1/dns_records/").unwrap();
@@ -90,7 +92,7 @@ async fn answer(
 }
 
 /// Starts the mock, and adds its zone.
-async fn start(tasks: &Tasks) -> (Shared, Zone) {
+pub(crate) async fn start(tasks: &Tasks) -> (Shared, Zone) {
     let (account, listener) = (Shared::default(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let endpoint = format!("http://{}/v4/", listener.local_addr().unwrap());
     let router = Router::new().fallback(answer).with_state(Arc::clone(&account));
@@ -101,13 +103,8 @@ async fn start(tasks: &Tasks) -> (Shared, Zone) {
     (account, zone)
 }
 
-async fn write(zone: &Zone, wanted: &[u8]) -> Result<Written, ZoneError> {
-    let wanted = addresses(wanted);
-    write_addresses(("a.test", zone), "www.a.test", &mark_of("own"), &wanted, &wanted).await
-}
-
 /// `CONTENT TTL PROXIED` of each address record.
-fn contents(account: &Shared) -> Vec<String> {
+pub(crate) fn contents(account: &Shared) -> Vec<String> {
     let records = account.lock().records.clone().into_iter().filter(|record| record["type"] == "A");
     records
         .map(|own| {
@@ -117,31 +114,10 @@ fn contents(account: &Shared) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn records_are_found_on_all_pages_and_stay_behind_the_proxy() {
-    let tasks = Tasks::new();
-    let (account, zone) = start(&tasks).await;
-    assert_eq!(account.lock().records, [Value::Null; 0], "the test of the key leaves nothing");
-
-    write(&zone, &[1, 2, 3]).await.unwrap();
-    assert_eq!(write(&zone, &[1]).await, Ok(Written::All));
-    assert_eq!(
-        (contents(&account), account.lock().records.len()),
-        (vec!["192.0.2.1 60 null".to_owned()], 2)
-    );
-
-    let slower = Zone { ttl: 120, ..zone.clone() };
-    renew_ttl(("a.test", &slower), "www.a.test", &mark_of("own")).await.unwrap();
-    assert_eq!(contents(&account), ["192.0.2.1 120 null"]);
-
-    account.lock().records[1]["proxied"] = true.into();
-    write(&zone, &[2]).await.unwrap();
-    assert_eq!(contents(&account), ["192.0.2.2 1 true"]);
-}
-
-#[tokio::test]
 async fn a_wrong_token_or_zone_is_found_out_at_once() {
     let tasks = Tasks::new();
-    let (_, mut zone) = start(&tasks).await;
+    let (account, mut zone) = start(&tasks).await;
+    assert_eq!(account.lock().records, [Value::Null; 0], "the test of the key leaves nothing");
     assert!(
         try_key("b.test", &mut zone).await.unwrap_err().to_string().contains("sees no zone b.test")
     );
@@ -170,6 +146,9 @@ async fn no_error_counts_as_an_empty_name_or_shows_the_token() {
         (400, refusal(6111, KEY), ZoneError::failed("Cloudflare refuses: *** (code 6111)")),
     ] {
         account.lock().fault = Some((StatusCode::from_u16(status).unwrap(), body));
-        assert_eq!(write(&zone, &[1]).await, Err(expected));
+        assert_eq!(
+            Editor::open("a.test", &zone).await.unwrap().list("a.test").await,
+            Err(expected)
+        );
     }
 }

@@ -6,12 +6,12 @@ use std::os::unix::fs::symlink;
 use fleet_types::ingress::{Provider, Zone};
 use tempfile::TempDir;
 
-use super::{addresses, mark_of, zone};
+use super::zone;
 use crate::zones::commands::try_key;
-use crate::zones::{can_prove, locate_proof, remove_addresses, write_addresses};
+use crate::zones::{can_prove, locate_proof};
 
 /// A zone whose records are in the file `records` of the folder.
-fn start(records: &str) -> (TempDir, Zone) {
+pub(crate) fn start(records: &str) -> (TempDir, Zone) {
     let folder = TempDir::new().unwrap();
     std::fs::write(folder.path().join("records"), records).unwrap();
     let program = folder.path().join("provider");
@@ -20,24 +20,11 @@ fn start(records: &str) -> (TempDir, Zone) {
 }
 
 #[tokio::test]
-async fn a_program_keeps_the_addresses() {
-    let (folder, mut zone) = start("a.test MX 10 mail.a.test.\n");
+async fn the_test_of_the_key_leaves_nothing() {
+    let (folder, mut zone) = start("");
+    zone.keeps_addresses = true;
     try_key("a.test", &mut zone).await.unwrap();
-    for wanted in [addresses(&[1, 2]), addresses(&[2])] {
-        write_addresses(("a.test", &zone), "a.test", &mark_of("own"), &wanted, &wanted)
-            .await
-            .unwrap();
-    }
-
-    let records = std::fs::read_to_string(folder.path().join("records")).unwrap();
-    let [mail, mark, address] = records.lines().collect::<Vec<_>>()[..] else {
-        panic!("{records}")
-    };
-    assert_eq!([mail, address], ["a.test MX 10 mail.a.test.", "a.test A 192.0.2.2"]);
-    assert!(mark.starts_with("a.test TXT portolan-") && mark.ends_with("=192.0.2.2"), "{mark}");
-
-    remove_addresses(("a.test", &zone), "a.test", &mark_of("own")).await.unwrap();
-    assert_eq!(std::fs::read_to_string(folder.path().join("records")).unwrap().trim(), mail);
+    assert_eq!(std::fs::read_to_string(folder.path().join("records")).unwrap(), "");
 }
 
 #[tokio::test]
