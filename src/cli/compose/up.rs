@@ -26,7 +26,7 @@ use super::removal::Steps;
 use super::renewal::Renewal;
 use super::subnets;
 
-/// How long `up` waits for the first DNS record of a name, and the pause between its reads.
+/// How long `up` waits for the DNS records, and the pause between its reads.
 const DNS_MAX: Duration = Duration::from_secs(10);
 const DNS_PAUSE: Duration = Duration::from_millis(250);
 
@@ -286,11 +286,13 @@ async fn print_new_risks(
     }
 }
 
-/// Gives the leader some time to make the first records of new names, or to find that somebody else has them.
+/// Gives the leader some time to compare the names with their zones, and to make the first records of new ones.
 async fn await_dns(fleet: &Fleet, view: &ProjectView) -> BTreeMap<String, NameView> {
     let until = Instant::now() + DNS_MAX;
     let mut names = view.names.clone();
-    while names.values().any(NameView::awaits_records) && Instant::now() < until {
+    while names.values().any(|name| name.awaits_records() || name.is_unchecked)
+        && Instant::now() < until
+    {
         sleep(DNS_PAUSE).await;
         // The deployment has succeeded, and a failed read must not make it look failed.
         let Ok(Some(view)) = fleet.project(&view.name).await else { break };

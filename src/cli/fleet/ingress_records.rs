@@ -9,7 +9,9 @@ use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::target::Servers;
 use fleet_types::IngressProblem;
-use fleet_types::ingress::{IngressChange, IngressView, RecordChange, RecordState, RecordView};
+use fleet_types::ingress::{
+    Conflict, IngressChange, IngressView, RecordChange, RecordState, RecordView,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::ingress::{PATH, send_recent};
@@ -60,12 +62,20 @@ impl Take {
         };
         let name = dns_name(name);
         let api = self.target.open()?;
-        let view = read(&api).await?;
+        read(&api).await?;
+
+        // Another cluster may have taken the name since the leader has last looked.
+        send(&api, RecordChange::Check(name.clone())).await?;
+        let view =
+            wait_until(&api, |view| view.names.get(&name).is_none_or(|needs| !needs.is_unchecked))
+                .await?;
         let present = view.names.get(&name).with_context(|| {
             format!("No route has the host name {name:?}. Deploy it first; \"portolan ingress ls\" lists the routes")
         })?;
 
-        if let Some(from) = present.conflict.clone() {
+        let beside =
+            (!present.foreign.is_empty()).then(|| Conflict::Records(present.foreign.clone()));
+        if let Some(from) = present.conflict.clone().or(beside) {
             if !self.yes {
                 confirm(
                     &shown(&format!("{name}: {from}. Lead all its visitors to this cluster?")),
@@ -76,7 +86,7 @@ impl Take {
         } else if !present.is_kept {
             let why = present.alias.as_ref().map_or_else(
                 || "add its zone with \"portolan ingress dns add --addresses\"".to_owned(),
-                |target| format!("delete its CNAME to {}", shown(target)),
+                |target| format!("replace its CNAME to {} with address records at your DNS provider, and run this command again", shown(target)),
             );
             bail!("Portolan keeps no address records for {name}; {why}");
         }
@@ -93,7 +103,12 @@ impl Take {
 }
 
 fn is_published(view: &IngressView, name: &str) -> bool {
-    view.names.get(name).is_some_and(|needs| needs.problem.is_none() && !needs.published.is_empty())
+    view.names.get(name).is_some_and(|needs| {
+        needs.problem.is_none()
+            && !needs.is_unchecked
+            && needs.foreign.is_empty()
+            && !needs.published.is_empty()
+    })
 }
 
 impl Prune {

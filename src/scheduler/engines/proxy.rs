@@ -42,7 +42,7 @@ pub enum Answer {
 /// What is at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// What answers at port 80.
+    /// What answers at port 80. If that is closed, a stranger at port 443 counts too.
     pub http: Answer,
     /// Whether port 443 accepts connections.
     pub has_https: bool,
@@ -70,7 +70,19 @@ pub struct LocalProxy {
 pub async fn look(address: IpAddr, name: &str, cluster: &OwnCluster) -> Seen {
     let https = timeout(ANSWER_MAX, TcpStream::connect((address, 443)));
     let (http, https) = tokio::join!(ask((address, 80).into(), name, cluster), https);
-    Seen { http, has_https: matches!(https, Ok(Ok(_))) }
+    let mut seen = Seen { http, has_https: matches!(https, Ok(Ok(_))) };
+
+    // An open port 443 may be anybody's. A failed handshake says nothing, because our proxy may have no certificate yet.
+    if seen.http == Answer::Nothing
+        && seen.has_https
+        && let Some(answer) = over_https(address, name).await
+    {
+        let found = identify(answer, cluster).await;
+        if found != Answer::EntryHost {
+            seen.http = found;
+        }
+    }
+    seen
 }
 
 /// Tests an address of an entry host. A proxy answers the probe for any name.
@@ -78,7 +90,8 @@ pub async fn reach(address: IpAddr, cluster: &OwnCluster) -> Reach {
     if !has_route(address) {
         return Reach::Untested;
     }
-    let seen = look(address, &SocketAddr::new(address, 80).to_string(), cluster).await;
+    let name = if address.is_ipv4() { address.to_string() } else { format!("[{address}]") };
+    let seen = look(address, &name, cluster).await;
     match (seen.http, seen.has_https) {
         (Answer::EntryHost, true) => Reach::Open,
         (Answer::EntryHost, false) => Reach::OnlyHttp,
@@ -102,6 +115,10 @@ async fn ask(socket: SocketAddr, name: &str, cluster: &OwnCluster) -> Answer {
     if header(&answer, LOCATION.as_str()).starts_with(&format!("https://{name}")) {
         answer = over_https(socket.ip(), name).await.unwrap_or(answer);
     }
+    identify(answer, cluster).await
+}
+
+async fn identify(mut answer: Response, cluster: &OwnCluster) -> Answer {
     if !is_proxy(&mut answer).await {
         return Answer::Other;
     }

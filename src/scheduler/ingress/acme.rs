@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use base::time::wall_seconds;
 use client::{Client, Operation, StoreError};
-use fleet_types::ingress::{Bundle, Issued, NAME, Name, Pending, Proof, Settings, Zone, inspect};
+use fleet_types::ingress::{
+    Bundle, Issued, LETS_ENCRYPT, NAME, Name, Pending, Proof, Settings, Zone, inspect,
+};
 use fleet_types::limits::ERROR_CHARS_MAX;
 use instant_acme::{
     AuthorizationState, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType,
@@ -62,16 +64,6 @@ pub(crate) enum HttpFallback {
     /// The entry hosts serve the name, and probes are turned off.
     Untested,
     IfReached(Arc<Probe>),
-}
-
-impl HttpFallback {
-    async fn may_work(&self) -> bool {
-        match self {
-            Self::Impossible => false,
-            Self::Untested => true,
-            Self::IfReached(probe) => probe.run().await.is_none(),
-        }
-    }
 }
 
 impl Job {
@@ -214,13 +206,15 @@ impl Job {
 
     /// Answers the challenges of an order: in DNS if the name has a zone, and else through the entry hosts.
     async fn validate(&self, order: &mut Order, is_proof_rejected: bool) -> Result<(), Error> {
-        let mut uses_dns = !(is_proof_rejected && self.http.may_work().await);
+        let mut uses_dns = !(is_proof_rejected && self.may_use_http().await);
+        let mut zone_error = None;
         if uses_dns {
             match self.answer_in_dns(order).await? {
                 Ok(has_zone) => uses_dns = has_zone,
-                Err(error) if self.http.may_work().await => {
+                Err(error) if self.may_use_http().await => {
                     tracing::warn!(host = self.host, %error, "the challenge DNS-01 has failed; trying HTTP-01");
                     uses_dns = false;
+                    zone_error = Some(error);
                 }
                 Err(error) => return Err(other(error)),
             }
@@ -235,7 +229,22 @@ impl Job {
         if is_rejected != is_proof_rejected {
             self.update(|name| name.is_proof_rejected = is_rejected).await.map_err(other)?;
         }
-        result
+        match (result, zone_error) {
+            (Err(error), Some(first)) => {
+                Err(Error::Other(format!("{first}; HTTP-01 in its place: {error}").into()))
+            }
+            (result, _) => result,
+        }
+    }
+
+    async fn may_use_http(&self) -> bool {
+        match &self.http {
+            HttpFallback::Impossible => false,
+            HttpFallback::Untested => true,
+            HttpFallback::IfReached(probe) => {
+                probe.passes_challenge(self.settings.directory == LETS_ENCRYPT).await
+            }
+        }
     }
 
     /// Returns whether the challenge is in one of the zones. The inner error is that of the zone.

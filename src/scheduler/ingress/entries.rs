@@ -136,6 +136,16 @@ pub(crate) fn is_kept(state: &State, name: &str) -> bool {
     zone.is_some_and(|(_, zone)| zone.keeps_addresses) && !state.backups.settings.is_drill
 }
 
+/// The host name of a route whose CNAME leads to this name.
+pub(crate) fn alias_of<'a>(state: &'a State, sites: &Sites, name: &str) -> Option<&'a String> {
+    let mut aliases = state
+        .ingress
+        .entrances
+        .iter()
+        .filter(|(_, entrance)| entrance.alias.as_deref() == Some(name));
+    aliases.find(|(alias, _)| sites.contains_key(*alias)).map(|(alias, _)| alias)
+}
+
 /// Whether a host has reported that its proxy answers for a name, with whichever options.
 pub(crate) fn serves(state: &State, host: &str, name: &str) -> bool {
     state.ingress.served.get(host).is_some_and(|served| served.names.contains_key(name))

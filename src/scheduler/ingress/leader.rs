@@ -166,16 +166,12 @@ impl Lead {
         if record.due_at(&settings.directory) <= now {
             if !is_crowded(&state.ingress.names, name, &settings.directory, now) {
                 self.tasks.start(Kind::Order, name, || {
-                    let http = if name.starts_with('*') || !settings.probes && ready.is_empty() {
+                    let http = if name.starts_with('*') || ready.is_empty() {
                         HttpFallback::Impossible
                     } else if settings.probes {
                         let probe =
                             Probe::new(state, (name, site), &self.server.name, Answers::default());
-                        HttpFallback::IfReached(Arc::new(Probe {
-                            needs_http: true,
-                            has_tls: false,
-                            ..probe
-                        }))
+                        HttpFallback::IfReached(Arc::new(probe))
                     } else {
                         HttpFallback::Untested
                     };

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::reach::is_private;
 use base::time;
 use engines::proxy::{ANSWER_MAX, Answer, OwnCluster, Seen, has_route, look};
 use fleet_types::State;
@@ -94,19 +95,35 @@ impl Probe {
 
     /// Returns what is wrong with the name.
     pub(crate) async fn run(&self) -> Option<String> {
+        self.finding(&self.visit().await?)
+    }
+
+    /// Whether an authority would reach an entry host at port 80. A public one asks no private address.
+    pub(crate) async fn passes_challenge(&self, is_public: bool) -> bool {
+        let answers = self.visit().await.unwrap_or_default();
+        let is_reached = answers.iter().all(|(address, seen)| {
+            seen.http == Answer::EntryHost && !(is_public && is_private(*address))
+        });
+        is_reached && !answers.is_empty()
+    }
+
+    /// What answers at the addresses of the name. `None` if the leader can't test them.
+    async fn visit(&self) -> Option<Vec<(IpAddr, Seen)>> {
         let resolver = Resolver::of_host().await;
         let in_zone = resolver.ask_zone(&self.name).await;
         let answers = self.look_at_all(&in_zone.clone().unwrap_or_default()).await?;
-        if answers.iter().any(|(_, seen)| seen.http != Answer::Nothing || seen.has_https) {
-            return self.finding(&answers);
+        if self.finding(&answers).is_none()
+            || answers.iter().any(|(_, seen)| seen.http == Answer::OtherCluster)
+        {
+            return Some(answers);
         }
 
-        // The hosts may know the name from /etc/hosts or from a private resolver, as behind a NAT.
+        // The hosts and their visitors may know the name from /etc/hosts or from a private resolver.
         let lookup = tokio::net::lookup_host(format!("{}.:80", self.name));
         let found = timeout(ANSWER_MAX * 3, lookup).await.into_iter().flatten().flatten();
         let mut found: BTreeSet<_> = found.map(|address| address.ip()).collect();
         match in_zone {
-            Some(in_zone) if found.is_empty() || found == in_zone => return self.finding(&answers),
+            Some(in_zone) if found.is_empty() || found == in_zone => return Some(answers),
             None if found.is_empty() => match resolver.look_past_cache(&self.name).await {
                 // The name exists now, and the test of its addresses has to wait for the resolver.
                 Some(hidden) if hidden.is_empty() => return None,
@@ -114,7 +131,7 @@ impl Probe {
             },
             _ => {}
         }
-        self.finding(&self.look_at_all(&found).await?)
+        self.look_at_all(&found).await
     }
 
     /// `None` if the leader has a route to none of these addresses.
@@ -187,7 +204,7 @@ impl Probe {
                 (Some(host), Answer::Nothing) => {
                     format!("port 80 of {host} ({address}) is closed, and DNS points {name} at it")
                 }
-                (Some(host), _) => format!("another program answers for {name} on port 80 of {host}"),
+                (Some(host), _) => format!("another program answers for {name} on port 80 or 443 of {host}"),
                 (None, Answer::Nothing) => format!(
                     "DNS points {name} at {address}, where port 80 is closed; open it, or point the name at {cure}"
                 ),

@@ -4,6 +4,7 @@
 //! its lifetime.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use fleet_types::ingress::{
     DAY, IngressView, Name, NameView, RecordState, RecordView, RouteView, Settings, Tls, ZoneView,
@@ -15,7 +16,7 @@ use fleet_types::{IngressProblem, Phase, Project, State, Wanted, date, refused_r
 
 use super::choice::{Choice, hosts_by_address};
 use super::entries::{
-    Claim, Site, Sites, is_kept, is_outdated, lacks_options, ready, serves, sites,
+    Claim, Site, Sites, alias_of, is_kept, is_outdated, lacks_options, ready, serves, sites,
 };
 
 /// How long before its end `status` names a certificate, at most.
@@ -97,7 +98,7 @@ fn records(state: &State, sites: &Sites) -> Vec<RecordView> {
     for (name, entrance) in &state.ingress.entrances {
         let record_state = if !is_kept(state, name) {
             RecordState::Unmanaged
-        } else if sites.contains_key(name) {
+        } else if sites.contains_key(name) || alias_of(state, sites, name).is_some() {
             RecordState::InUse
         } else {
             RecordState::NoRoute
@@ -127,24 +128,52 @@ fn dangling_records(state: &State, sites: &Sites) -> Vec<IngressProblem> {
 fn unreached_addresses(state: &State, sites: &Sites) -> Vec<IngressProblem> {
     let hosts = hosts_by_address(state);
     let mut problems = BTreeMap::new();
-    for (name, entrance) in state
-        .ingress
-        .entrances
-        .iter()
-        .filter(|(name, _)| sites.contains_key(*name) && is_kept(state, name))
-    {
-        for (address, reach) in &entrance.unreached {
-            let Some(host) = hosts.get(address) else { continue };
-            problems.entry(address).or_insert_with(|| IngressProblem::Unreached {
-                name: name.clone(),
-                host: host.clone(),
-                address: *address,
-                reach: *reach,
-                is_in_dns: entrance.made.contains_key(address),
-            });
+    for name in sites.keys() {
+        for (address, problem) in unreached(state, &hosts, name) {
+            problems.entry(address).or_insert(problem);
         }
     }
     problems.into_values().collect()
+}
+
+fn unreached(
+    state: &State,
+    hosts: &BTreeMap<IpAddr, String>,
+    name: &str,
+) -> BTreeMap<IpAddr, IngressProblem> {
+    let mut problems = BTreeMap::new();
+    let Some(entrance) = state.ingress.entrances.get(name).filter(|entrance| !entrance.is_alias)
+    else {
+        return problems;
+    };
+    for (&address, &reach) in &entrance.unreached {
+        if let Some(host) = hosts.get(&address) {
+            let is_in_dns = entrance.made.contains_key(&address);
+            problems.insert(
+                address,
+                IngressProblem::Unreached {
+                    name: name.to_owned(),
+                    host: host.clone(),
+                    address,
+                    reach,
+                    is_in_dns,
+                },
+            );
+        }
+    }
+    problems
+}
+
+/// No probe looks at a name before its first record.
+fn without_record(state: &State, name: &str) -> Option<IngressProblem> {
+    let entrance = state.ingress.entrances.get(name)?;
+    if !entrance.published.is_empty()
+        || entrance.unreached.is_empty()
+        || entrance.conflict.is_some()
+    {
+        return None;
+    }
+    unreached(state, &hosts_by_address(state), name).into_values().next()
 }
 
 fn name_view(state: &State, name: &str, site: &Site) -> NameView {
@@ -160,6 +189,8 @@ fn name_view(state: &State, name: &str, site: &Site) -> NameView {
             .map_or(0, |(_, zone)| entrance.cache_seconds(zone, state.now));
         view.published = entrance.published.keys().cloned().collect();
         view.in_dns = Some(entrance.published);
+        view.foreign = entrance.foreign;
+        view.is_unchecked = entrance.is_unchecked;
         view.alias = entrance.alias;
         view.conflict = entrance.conflict;
         view.problem = entrance.problem;
@@ -241,6 +272,7 @@ pub fn outages(state: &State, now: u64) -> Vec<(String, IngressProblem)> {
             (has_none && site.needs_acme()).then_some(problem)
         };
         finding(state, name)
+            .or_else(|| without_record(state, name))
             .or_else(|| site.claims.iter().find_map(lacking_login))
             .or_else(|| site.claims.iter().find_map(|claim| lacking_copy(state, claim)))
             .or_else(without_certificate)

@@ -386,10 +386,13 @@ impl fmt::Display for IngressProblem {
             }
             Self::Dangling(RecordView { name, address, state, .. }) => {
                 write!(f, "the DNS record of {name} leads to {address}, which no host of this cluster has any more")?;
-                if *state == RecordState::Unmanaged {
-                    write!(f, "; delete it at your DNS provider, and then run \"portolan ingress dns prune {name}\"")?;
+                match state {
+                    RecordState::InUse => f.write_str("; it is replaced once the site works at an entry host"),
+                    RecordState::NoRoute => write!(f, "; \"portolan ingress dns prune {name}\" deletes it"),
+                    RecordState::Unmanaged => {
+                        write!(f, "; delete it at your DNS provider, and then run \"portolan ingress dns prune {name}\"")
+                    }
                 }
-                Ok(())
             }
             Self::NoLoginService { url, service } => write!(
                 f,

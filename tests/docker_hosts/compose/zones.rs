@@ -227,13 +227,27 @@ impl<'a> Story<'a> {
         start_cluster(&[h3], 1);
         h3.run(&format!("portolan snapshot restore {}", snapshot.display()));
 
-        // This also covers the record of a name without a route.
         self.await_addresses("shop", &[h3]);
+        let up = self.shop.shell("compose up -d");
+        assert!(
+            up.contains("Portolan can't keep DNS for shop.fleet.test: another cluster"),
+            "{up:?}"
+        );
+
+        // The source may have a route for this name by now.
+        h3.wait_for_success(
+            "portolan ingress dns ls | grep 'dns prune failing.fleet.test'",
+            seconds(30),
+        );
+        assert_ne!(self.dns.records("failing.fleet.test A"), [""; 0]);
+        h3.run("portolan ingress dns prune failing.fleet.test");
         self.await_addresses("failing", &[]);
+
         for problem in
             ["where another cluster answers", "restored from a backup of this one, keeps the name"]
         {
-            self.shop.wait_for(&format!("(portolan status || true) | grep '{problem}'"), seconds(120));
+            self.shop
+                .wait_for(&format!("(portolan status || true) | grep '{problem}'"), seconds(120));
         }
         assert!(!self.shop.try_shell("portolan status").succeeded());
         assert_eq!(self.marks().len(), 1);

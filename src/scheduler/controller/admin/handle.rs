@@ -352,6 +352,9 @@ impl Admin {
             let snapshot = Snapshot { records, state };
             let result = (change, &changed, standby.record.as_ref());
             if self.write(name, result, &snapshot, sender.is_confined).await? {
+                if matches!(change, Change::Up(_)) {
+                    Box::pin(self.for_ingress().check_dns(&snapshot.state, &changed.project)).await;
+                }
                 return Ok(accepted);
             }
         }

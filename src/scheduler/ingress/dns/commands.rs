@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use base::model::Feature;
-use fleet_types::ingress::{ENTRANCE, Entrance, RecordChange};
-use fleet_types::{IngressProblem, State};
+use fleet_types::ingress::{Conflict, ENTRANCE, Entrance, RecordChange};
+use fleet_types::{IngressProblem, Project, State};
 
-use crate::entries::{is_kept, sites};
+use crate::entries::{alias_of, is_kept, sites};
 use crate::error::CommandError;
 use crate::server::Server;
 use crate::store;
+
+/// Maximum number of names that are compared after an `up`. It prints no more.
+const CHECKED_NAMES_MAX: usize = 20;
 
 impl Server {
     pub(crate) async fn change_records(
@@ -30,7 +33,11 @@ impl Server {
         match change {
             RecordChange::Take { name, from } => {
                 let agree = |entrance: &mut Entrance| {
-                    if entrance.conflict.as_ref() != Some(from) {
+                    let present = entrance
+                        .conflict
+                        .clone()
+                        .unwrap_or_else(|| Conflict::Records(entrance.foreign.clone()));
+                    if present != *from {
                         return Err(CommandError::Refused(format!(
                             "the DNS records of {name} have just changed; run the command again"
                         )));
@@ -40,6 +47,7 @@ impl Server {
                 };
                 entrances.update(name, &[], agree).await
             }
+            RecordChange::Check(name) => self.request_check(state, name).await,
             RecordChange::Prune(names) => {
                 check_prune(state, names)?;
                 for name in names {
@@ -54,6 +62,33 @@ impl Server {
             }
         }
     }
+
+    /// Makes the leader compare the names of a project with their zones, so that `up` prints what is true now.
+    pub async fn check_dns(&self, state: &State, project: &Project) {
+        if !self.client.supports(Feature::WaysOut) {
+            return;
+        }
+        let names: BTreeSet<_> = project.routes().map(|(_, route)| &route.host).collect();
+        for name in names.into_iter().take(CHECKED_NAMES_MAX) {
+            // The deployment is stored, and must not look failed.
+            if let Err(error) = self.request_check(state, name).await {
+                tracing::warn!(name, %error, "the DNS records of a name are not checked after its deployment");
+                return;
+            }
+        }
+    }
+
+    async fn request_check(&self, state: &State, name: &str) -> Result<(), CommandError> {
+        // The leader looks at a new name anyway.
+        if !is_kept(state, name) || !state.ingress.entrances.contains_key(name) {
+            return Ok(());
+        }
+        let request = |entrance: &mut Entrance| {
+            entrance.is_unchecked = true;
+            Ok(())
+        };
+        store::records::<Entrance>(&self.client, ENTRANCE).update(name, &[], request).await
+    }
 }
 
 pub(super) fn check_prune(state: &State, names: &BTreeSet<String>) -> Result<(), CommandError> {
@@ -62,6 +97,13 @@ pub(super) fn check_prune(state: &State, names: &BTreeSet<String>) -> Result<(),
         if !state.ingress.entrances.contains_key(name) {
             return Err(CommandError::NotFound(format!(
                 "Portolan has no DNS record of {name:?}; \"portolan ingress dns ls\" lists its records"
+            )));
+        }
+        if is_kept(state, name)
+            && let Some(alias) = alias_of(state, &sites, name)
+        {
+            return Err(CommandError::Refused(format!(
+                "the CNAME of {alias} leads to {name}; change that first"
             )));
         }
         if sites.contains_key(name) && is_kept(state, name) {

@@ -24,6 +24,8 @@ use crate::tasks::{Kind, Tasks};
 
 /// How often the records of a name are compared with the zone, which somebody may have changed.
 const COMPARE_INTERVAL: Duration = Duration::from_mins(15);
+/// The same for a name without routes. A cluster may have had thousands of them.
+const UNUSED_INTERVAL: Duration = Duration::from_hours(12);
 /// The same while the test of the name fails.
 const SUSPECT_INTERVAL: Duration = Duration::from_secs(30);
 /// A new leader compares all names, one after another with this pause. That keeps it within a provider's rate limit, also
@@ -59,21 +61,23 @@ struct Watched {
     /// Whether each entry host serves the name, and whether the test of each address passes.
     hosts: BTreeMap<String, Lasting<bool>>,
     tests: BTreeMap<IpAddr, Lasting<Option<bool>>>,
-    /// Since when the name has led only to removed hosts.
+    /// Since when the name has led to a removed host.
     stranded_at: Option<Instant>,
     compared_at: Option<Instant>,
     /// What the last comparison began with.
-    occasion: Occasion,
+    occasion: Option<Occasion>,
 }
 
 /// A change of any of these ends the pause of a name, and makes its comparison due.
-#[derive(Clone, Default, PartialEq)]
+#[derive(PartialEq)]
 struct Occasion {
     has_route: bool,
     consent: Option<Conflict>,
     is_pruned: bool,
     /// Whether the name has no route, and its records hide a wildcard that this cluster keeps.
     hides_own_wildcard: bool,
+    /// The addresses that have to leave even as the last ones.
+    strangers: BTreeSet<IpAddr>,
 }
 
 pub(crate) struct Keeper {
@@ -179,39 +183,53 @@ impl Keeper {
         if site.is_none() && entrance.made.is_empty() {
             return;
         }
+        let watched = self.watched.entry(name.to_owned()).or_default();
+        let listing = site.map(|site| listing(entrance, &watched.candidates(round, name, site)));
+        let hosts = own_addresses(round.state, &round.hosts, entrance, site.is_some());
+        let mut strangers: BTreeSet<_> =
+            entrance.made.keys().copied().filter(|made| !hosts.contains(made)).collect();
+        let drops_strangers = watched.note_stranding(!strangers.is_empty()) || site.is_none();
+        if !drops_strangers {
+            strangers.clear();
+        }
         let occasion = Occasion {
             has_route: site.is_some(),
             consent: entrance.consent.clone(),
             is_pruned: entrance.is_pruned,
             hides_own_wildcard: site.is_none() && round.has_records(&wildcard_of(name)),
+            strangers,
         };
-        let new = || Watched { occasion: occasion.clone(), ..Watched::default() };
-        let watched = self.watched.entry(name.to_owned()).or_insert_with(new);
-        let listing = site.map(|site| listing(entrance, &watched.candidates(round, name, site)));
-        let drops_strangers = watched.note_stranding(round, entrance) || site.is_none();
+        let has_news = match &watched.occasion {
+            Some(last) => *last != occasion,
+            None => occasion.consent.is_some() || !occasion.strangers.is_empty(),
+        };
 
         let is_new =
             watched.compared_at.is_none() && entrance.made.is_empty() && !entrance.is_alias;
         let is_urgent = is_new
-            || occasion != watched.occasion
+            || has_news
             || occasion.is_pruned
+            || entrance.is_unchecked
             || entrance.problem.is_some()
-            || drops_strangers && round.has_stranger(entrance)
             || listing.as_ref().is_some_and(|listing| differs(listing, entrance, zone));
         let is_routine = match watched.compared_at {
             None => time::now() >= self.next_first_at,
-            Some(at) => site.is_some() && at.elapsed() > round.interval(name),
+            Some(at) if site.is_none() && occasion.strangers.is_empty() => {
+                at.elapsed() > UNUSED_INTERVAL
+            }
+            Some(at) => at.elapsed() > round.interval(name),
         };
         if !is_urgent && !is_routine {
             return;
         }
 
-        if occasion != watched.occasion {
+        // A provider that has failed gets its pause, however often `up` runs.
+        let has_provider_failed = entrance.problem.is_some() && entrance.conflict.is_none();
+        if (has_news || entrance.is_unchecked) && !has_provider_failed {
             tasks.end_pause(Kind::Addresses, name);
         }
         let has_started = tasks.start(Kind::Addresses, name, || {
-            let wish =
-                Wish::new(name, entrance, listing.as_ref(), round.hosts.keys().copied().collect());
+            let wish = Wish::new(name, entrance, listing.as_ref(), hosts);
             let update = Update {
                 zone_name: zone_name.to_owned(),
                 zone: zone.clone(),
@@ -220,6 +238,7 @@ impl Keeper {
                 listing,
                 hosts: round.hosts.clone(),
                 has_new_ttl: entrance.written_ttl != zone.ttl,
+                is_check: entrance.is_unchecked,
                 slowdown: round.slowdown,
             };
             self.writer.clone().compare(update).boxed()
@@ -231,12 +250,8 @@ impl Keeper {
         if watched.compared_at.is_none() && !is_urgent {
             self.next_first_at = time::now() + FIRST_PAUSE;
         }
-        if drops_strangers {
-            // If the records are still those of the source, they stay, and another try can wait.
-            watched.stranded_at = None;
-        }
         watched.compared_at = Some(time::now());
-        watched.occasion = occasion;
+        watched.occasion = Some(occasion);
     }
 }
 
@@ -248,11 +263,6 @@ impl Round<'_> {
             && entrance.is_some_and(|entrance| !entrance.published.is_empty())
     }
 
-    /// Whether a record of the name has an address that no host of the cluster has.
-    fn has_stranger(&self, entrance: &Entrance) -> bool {
-        entrance.made.keys().any(|address| !self.hosts.contains_key(address))
-    }
-
     fn interval(&self, name: &str) -> Duration {
         let record = self.state.ingress.names.get(name);
         if record.is_some_and(|record| record.finding.is_some()) {
@@ -261,6 +271,19 @@ impl Round<'_> {
             COMPARE_INTERVAL
         }
     }
+}
+
+/// The addresses that count as this cluster's. A route also keeps the former address of a present host, because the label
+/// with the new one may be wrong.
+pub(super) fn own_addresses(
+    state: &State,
+    hosts: &BTreeMap<IpAddr, String>,
+    entrance: &Entrance,
+    has_route: bool,
+) -> BTreeSet<IpAddr> {
+    let former =
+        entrance.made.iter().filter(|(_, host)| has_route && state.hosts.contains_key(*host));
+    hosts.iter().chain(former).map(|(address, _)| *address).collect()
 }
 
 fn differs(listing: &Listing, entrance: &Entrance, zone: &Zone) -> bool {
@@ -343,9 +366,9 @@ impl Watched {
         }
     }
 
-    /// Returns whether the name has led only to removed hosts for too long.
-    fn note_stranding(&mut self, round: &Round<'_>, entrance: &Entrance) -> bool {
-        if round.has_stranger(entrance) {
+    /// Returns whether the name has led to a removed host for too long.
+    fn note_stranding(&mut self, has_stranger: bool) -> bool {
+        if has_stranger {
             self.stranded_at.get_or_insert_with(time::now).elapsed() >= REMOVED_HOLD
         } else {
             self.stranded_at = None;

@@ -182,8 +182,10 @@ fn unreached(last: &Entrance, candidates: &[Candidate<'_>]) -> BTreeMap<IpAddr, 
     }
 
     let mut found = BTreeMap::new();
-    for candidate in candidates.iter().filter(|candidate| candidate.serves && !candidate.is_reserve)
-    {
+    for candidate in candidates.iter().filter(|candidate| candidate.serves) {
+        if candidate.is_reserve && !last.published.is_empty() {
+            continue;
+        }
         let known = last.unreached.get(&candidate.address).copied();
         let has_lasted = candidate.serves_for.min(candidate.test_for) >= REPORT_HOLD;
         let reach = match candidate.test {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use fleet_types::ingress::{Conflict, Entrance};
+use fleet_types::ingress::{Conflict, Entrance, wildcard_of};
 
 use super::listing::Listing;
 use super::mark::{Claimant, Mark, Owner};
@@ -47,6 +47,7 @@ pub(super) struct Wish {
     pub consent: Option<Conflict>,
     pub may_hide_wildcard: bool,
     pub is_pruned: bool,
+    pub was_proxied: bool,
 }
 
 impl Wish {
@@ -68,6 +69,7 @@ impl Wish {
                 .copied()
                 .filter(|made| !published.contains(made))
                 .collect(),
+            was_proxied: entrance.is_proxied,
             may_hide_wildcard: entrance.may_hide_wildcard,
             is_pruned: entrance.is_pruned && listing.is_none(),
             ..Self::default()
@@ -96,6 +98,8 @@ pub(super) struct Plan {
     pub steps: Vec<Step>,
     /// The addresses that belong to this cluster afterwards.
     pub addresses: BTreeSet<IpAddr>,
+    /// The addresses of others that stay beside them.
+    pub foreign: BTreeSet<IpAddr>,
     pub conflict: Option<Conflict>,
     /// The target of the name's CNAME, which is never changed.
     pub alias: Option<String>,
@@ -103,6 +107,8 @@ pub(super) struct Plan {
     pub waits: bool,
     /// Whether the name's records take its visitors from somebody else's wildcard, or have done so until now.
     pub hides_wildcard: bool,
+    /// Whether its addresses are behind Cloudflare's proxy.
+    pub is_proxied: bool,
 }
 
 impl Plan {
@@ -126,7 +132,7 @@ struct Marks<'a> {
 }
 
 impl<'a> Marks<'a> {
-    fn of(records: &'a [Record], claimant: &Claimant) -> Self {
+    fn of(records: &'a [Record], claimant: &Claimant, wish: &Wish) -> Self {
         let us = &claimant.owner;
         let all: Vec<_> =
             records.iter().filter_map(|record| Some((record, Mark::read(record)?))).collect();
@@ -144,8 +150,9 @@ impl<'a> Marks<'a> {
                         marks.hand_overs.push((record, from.clone()));
                     }
                 }
-                Mark::Address { account, .. } if *account == us.account => {
-                    has_written = true;
+                Mark::Address { account, address } if *account == us.account => {
+                    // Format 1 names no cluster, so only the address tells our mark from that of the source.
+                    has_written |= wish.hosts.contains(address);
                     marks.own.push((record, mark));
                 }
                 Mark::Claim { owner, .. } if owner.account == us.account => {
@@ -185,7 +192,7 @@ pub(super) fn plan(found: &Found, claimant: &Claimant, wish: &Wish) -> Plan {
         return Plan { alias: Some(target.to_owned()), ..Plan::default() };
     }
 
-    let mut marks = Marks::of(&found.records, claimant);
+    let mut marks = Marks::of(&found.records, claimant, wish);
     let listed: BTreeSet<_> = found.records.iter().filter_map(Record::address).collect();
     let mut own = listed.clone();
     if marks.own.is_empty() && marks.rivals.is_empty() {
@@ -196,9 +203,10 @@ pub(super) fn plan(found: &Found, claimant: &Claimant, wish: &Wish) -> Plan {
         });
     }
 
-    // A restored cluster leaves the name with its source until it can serve the visitors itself.
+    // A restored cluster leaves the name with its source until it can serve the visitors itself. The source may still
+    // run, and may have a route that the backup lacks.
     let can_serve = !wish.working.is_empty();
-    if marks.are_inherited && marks.rivals.is_empty() && wish.has_route && !can_serve {
+    if marks.are_inherited && marks.rivals.is_empty() && !can_serve && !wish.is_pruned {
         return Plan { addresses: own, waits: true, ..Plan::default() };
     }
 
@@ -227,12 +235,35 @@ pub(super) fn plan(found: &Found, claimant: &Claimant, wish: &Wish) -> Plan {
         }
     }
 
-    let draft = Draft { found, claimant, name: &wish.name, marks: &marks, own: &own };
+    let is_proxied = is_proxied(found, wish);
+    let draft = Draft { found, claimant, name: &wish.name, marks: &marks, own: &own, is_proxied };
     let mut addresses = choose_addresses(&own, &listed, wish);
     if wish.is_pruned || !wish.has_route && found.wildcard.is_some() {
         addresses.clear();
     }
-    Plan { steps: draft.steps(&addresses), addresses, conflict, alias: None, waits, hides_wildcard }
+    Plan {
+        steps: draft.steps(&addresses),
+        addresses,
+        foreign: &listed - &own,
+        conflict,
+        alias: None,
+        waits,
+        hides_wildcard,
+        is_proxied,
+    }
+}
+
+/// A new address must not reveal what the CDN has hidden so far.
+fn is_proxied(found: &Found, wish: &Wish) -> bool {
+    if found.records.iter().any(|record| record.address().is_some()) {
+        return found.records.iter().any(|record| record.is_proxied);
+    }
+    wish.was_proxied
+        || found
+            .wildcard
+            .iter()
+            .flat_map(|wildcard| &wildcard.records)
+            .any(|record| record.is_proxied)
 }
 
 /// `foreign` has the listed addresses that this cluster has neither made nor inherited.
@@ -249,29 +280,39 @@ fn find_conflict(
     }
 
     // Beside a mark, a record that was added by hand is in the way only if it would stay when one of our hosts dies.
-    if !foreign.is_empty() && (marks.own.is_empty() || !foreign.is_disjoint(&wish.hosts)) {
+    let is_unwanted =
+        matches!(wish.consent, Some(Conflict::Records(_))) || !foreign.is_disjoint(&wish.hosts);
+    if !foreign.is_empty() && (marks.own.is_empty() || is_unwanted) {
         return Some(Conflict::Records(foreign.clone()));
     }
 
     if found.records.is_empty() { foreign_wildcard(found, claimant, wish) } else { None }
 }
 
-/// The wildcard of a name, unless it leads to this cluster too.
+/// The wildcard of a name, unless records for the name would change nothing for its visitors.
 fn foreign_wildcard(found: &Found, claimant: &Claimant, wish: &Wish) -> Option<Conflict> {
     let wildcard = found.wildcard.as_ref()?;
     let addresses: Vec<_> = wildcard.records.iter().filter_map(Record::address).collect();
-    let of_wildcard = Marks::of(&wildcard.records, claimant);
-    let leads_here = !of_wildcard.own.is_empty() && of_wildcard.rivals.is_empty()
-        || !addresses.is_empty() && addresses.iter().all(|address| wish.hosts.contains(address));
-    if leads_here {
+    let of_wildcard = Marks::of(&wildcard.records, claimant, wish);
+    let is_kept_here = !of_wildcard.own.is_empty() && of_wildcard.rivals.is_empty();
+    let leads_here =
+        !addresses.is_empty() && addresses.iter().all(|address| wish.hosts.contains(address));
+
+    // A record makes the parents of its name exist, so that no wildcard answers for them (RFC 4592, section 2.2.2). If the
+    // wildcard is that of a route, this takes a site of ours down.
+    let is_deeper = wildcard.name != wildcard_of(&wish.name);
+    let is_harmless = if is_kept_here { !is_deeper } else { leads_here };
+    if is_harmless {
         return None;
     }
+
+    let hidden = is_deeper.then(|| wildcard_of(&wish.name).replace("*.", ""));
     let target = if wildcard.target == wildcard.name {
         BTreeSet::from_iter(addresses).iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ")
     } else {
         wildcard.target.clone()
     };
-    Some(Conflict::Wildcard { name: wildcard.name.clone(), target })
+    Some(Conflict::Wildcard { name: wildcard.name.clone(), target, hidden })
 }
 
 /// The plan of a cluster that has to leave the name to others. `None` if it goes on with its own records beside theirs.
@@ -340,14 +381,13 @@ struct Draft<'a> {
     name: &'a str,
     marks: &'a Marks<'a>,
     own: &'a BTreeSet<IpAddr>,
+    is_proxied: bool,
 }
 
 impl Draft<'_> {
     /// The steps after which the cluster has these addresses. Additions come before removals.
     fn steps(&self, addresses: &BTreeSet<IpAddr>) -> Vec<Step> {
-        let Self { found, own, marks, claimant, .. } = *self;
-        let of_wildcard = found.wildcard.iter().flat_map(|wildcard| &wildcard.records);
-        let is_proxied = found.records.iter().chain(of_wildcard).any(|record| record.is_proxied);
+        let Self { found, own, marks, claimant, is_proxied, .. } = *self;
         let new = addresses
             .difference(own)
             .map(|address| Record { is_proxied, ..Data::Address(*address).into() });

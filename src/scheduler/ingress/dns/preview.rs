@@ -11,9 +11,10 @@ use fleet_types::{Project, State};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 
+use super::keeper::own_addresses;
 use super::listing::Listing;
 use super::mark::Claimant;
-use super::plan::{Plan, Step, Wish, plan};
+use super::plan::{Found, Plan, Step, Wish, plan};
 use super::survey::survey;
 use crate::choice::hosts_by_address;
 use crate::entries::{Site, is_kept, sites};
@@ -71,7 +72,7 @@ pub(super) async fn preview(
                 name,
                 &entrance,
                 listing.as_ref(),
-                hosts.keys().copied().collect(),
+                own_addresses(state, &hosts, &entrance, site.is_some()),
             ));
         }
     }
@@ -90,11 +91,11 @@ pub(super) async fn preview(
     let claimant = Claimant::new(&account, &identity, has_old_servers);
     let until = Instant::now() + LOOKUPS_MAX;
     let lookups: Vec<_> =
-        wishes.iter().map(|wish| timeout_at(until, look_up(state, &claimant, wish))).collect();
-    let plans: Vec<_> = futures::stream::iter(lookups).buffered(AT_ONCE).collect().await;
-    for (wish, plan) in wishes.iter().zip(plans) {
-        match plan.unwrap_or_else(|_late| Err(ZoneError::failed("its provider does not answer"))) {
-            Ok(plan) => preview.add(wish, &plan, &hosts),
+        wishes.iter().map(|wish| timeout_at(until, look_up(state, wish))).collect();
+    let all: Vec<_> = futures::stream::iter(lookups).buffered(AT_ONCE).collect().await;
+    for (wish, found) in wishes.iter().zip(all) {
+        match found.unwrap_or_else(|_late| Err(ZoneError::failed("its provider does not answer"))) {
+            Ok(found) => preview.add(wish, &plan(&found, &claimant, wish), &hosts),
             Err(error) => preview
                 .warnings
                 .push(format!("the DNS records of {} can't be read: {error}", wish.name)),
@@ -117,12 +118,11 @@ fn hoped_for(state: &State, site: &Site, entrance: &Entrance) -> Listing {
     }
 }
 
-async fn look_up(state: &State, claimant: &Claimant, wish: &Wish) -> Result<Plan, ZoneError> {
+async fn look_up(state: &State, wish: &Wish) -> Result<Found, ZoneError> {
     let Some((zone_name, zone)) = zone_of(&state.ingress.zones, &wish.name) else {
-        return Ok(Plan::default());
+        return Ok(Found::default());
     };
-    let editor = Editor::open(zone_name, zone).await?;
-    Ok(plan(&survey(&editor, zone_name, wish).await?, claimant, wish))
+    survey(&Editor::open(zone_name, zone).await?, zone_name, wish).await
 }
 
 impl Preview {

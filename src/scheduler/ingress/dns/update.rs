@@ -21,6 +21,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 const BLOCKED_PAUSE: Duration = Duration::from_secs(30);
 /// The longest pause, however many names have a problem.
 const PAUSE_MAX: Duration = Duration::from_mins(15);
+/// How often a change of an entrance begins anew if others change it at the same moment.
+const ATTEMPTS_MAX: usize = 5;
 
 /// Changes entrances for as long as the leadership lasts.
 #[derive(Clone)]
@@ -42,6 +44,8 @@ pub(super) struct Update {
     /// The host of each address in the cluster.
     pub hosts: BTreeMap<IpAddr, String>,
     pub has_new_ttl: bool,
+    /// Whether a command has asked for it before it began.
+    pub is_check: bool,
     /// The factor for the pause after a problem.
     pub slowdown: u32,
 }
@@ -64,6 +68,9 @@ impl Update {
             // The mark may go before the addresses, which then count as unconfirmed.
             entrance.published.clear();
         }
+        if !plan.addresses.is_empty() && !plan.waits {
+            entrance.is_proxied = plan.is_proxied;
+        }
         entrance.may_hide_wildcard |= plan.hides_wildcard;
     }
 
@@ -76,11 +83,17 @@ impl Update {
             entrance.failed.clone_from(&listing.failed);
             entrance.unreached.clone_from(&listing.unreached);
         }
+        if plan.waits && plan.conflict.is_none() {
+            // The addresses are still those of the source.
+            entrance.published.clear();
+        }
         for addresses in entrance.published.values_mut() {
             addresses.retain(|address| plan.addresses.contains(address));
         }
         entrance.published.retain(|_, addresses| !addresses.is_empty());
 
+        entrance.is_unchecked &= !self.is_check;
+        entrance.foreign.clone_from(&plan.foreign);
         entrance.is_alias = plan.alias.is_some();
         entrance.alias.clone_from(&plan.alias);
         entrance.conflict = plan.conflict.clone().filter(|_| self.listing.is_some());
@@ -128,16 +141,21 @@ impl Writer {
         change: impl Fn(&mut Entrance),
     ) -> Result<(), StoreError> {
         let entrances = store::records::<Entrance>(&self.client, ENTRANCE);
-        let Some(stored) = entrances.get(name).await? else { return Ok(()) };
-        let mut entrance = stored.value.clone();
-        change(&mut entrance);
-        if entrance == stored.value {
-            return Ok(());
-        }
+        // The leader's loop and administrators write the same record.
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(stored) = entrances.get(name).await? else { return Ok(()) };
+            let mut entrance = stored.value.clone();
+            change(&mut entrance);
+            if entrance == stored.value {
+                return Ok(());
+            }
 
-        let operations = [self.guard.clone(), entrances.save(name, Some(&stored), &entrance)];
-        let outcome = self.client.transact(operations).await?;
-        if outcome.is_applied() { Ok(()) } else { Err(StoreError::Contended) }
+            let operations = [self.guard.clone(), entrances.save(name, Some(&stored), &entrance)];
+            if self.client.transact(operations).await?.is_applied() {
+                return Ok(());
+            }
+        }
+        Err(StoreError::Contended)
     }
 
     /// Returns the pause before the next comparison may begin.
@@ -160,7 +178,12 @@ impl Writer {
         };
 
         if problem.is_some() {
-            self.change(name, |entrance| entrance.problem.clone_from(&problem)).await?;
+            let note = |entrance: &mut Entrance| {
+                entrance.problem.clone_from(&problem);
+                entrance.conflict = None;
+                entrance.is_unchecked = false;
+            };
+            self.change(name, note).await?;
         }
         Ok(pause.saturating_mul(update.slowdown).min(PAUSE_MAX))
     }

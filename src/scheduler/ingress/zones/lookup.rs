@@ -95,8 +95,8 @@ impl Resolver {
     /// The addresses of a name that has come to exist since the resolver has cached its absence. The set is empty if
     /// the resolver doesn't reveal them, and `None` if the name doesn't exist, or has no address.
     ///
-    /// This is for a host whose firewall lets it ask only its resolver. Most resolvers cache an absence for one type of
-    /// record, so a question for a rare type reaches the zone.
+    /// This is for a host whose firewall lets it ask only its resolver. Unbound caches an absence for one type of
+    /// record, so a question for a rare type reaches the zone. BIND and systemd-resolved cache it for all types.
     pub(crate) async fn look_past_cache(&self, name: &str) -> Option<BTreeSet<IpAddr>> {
         if self.look_up(name, RecordType::A).await?.metadata.response_code != ResponseCode::NXDomain
         {

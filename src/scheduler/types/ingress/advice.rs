@@ -39,6 +39,12 @@ pub struct NameView {
     /// The target of its CNAME, if that keeps the leader from making records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alias: Option<String>,
+    /// The addresses that somebody has added beside the leader's.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub foreign: BTreeSet<IpAddr>,
+    /// Whether the leader is about to compare the name with its zone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchecked: bool,
 }
 
 impl NameView {
@@ -68,6 +74,8 @@ impl NameView {
             )
         } else if !self.is_kept {
             format!("DNS for {name} needs {records}")
+        } else if self.is_unchecked {
+            format!("Portolan is checking the DNS records of {name}, which should be {records}")
         } else if self.awaits_records() {
             format!(
                 "Portolan has made no DNS record for {name} yet. Once the site answers there, it adds {records}"
@@ -94,12 +102,17 @@ impl NameView {
                 }
             }
         }
-        let present = self.describe(&in_dns);
-        if absent.is_empty() {
-            present
-        } else {
-            format!("{present}; not in DNS now: {}", absent.join(", "))
+        let mut parts = vec![self.describe(&in_dns)];
+        if !absent.is_empty() {
+            parts.push(format!("not in DNS now: {}", absent.join(", ")));
         }
+        if !self.foreign.is_empty() {
+            parts.push(format!(
+                "not made by Portolan: {}",
+                self.foreign.iter().map(record).collect::<Vec<_>>().join(", ")
+            ));
+        }
+        parts.join("; ")
     }
 
     fn describe(&self, hosts: &Addresses) -> String {

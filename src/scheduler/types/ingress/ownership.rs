@@ -74,6 +74,8 @@ pub enum Conflict {
         name: String,
         /// Its addresses, or the target of its CNAME.
         target: String,
+        /// The parent of the name, if the wildcard answers for that too, and would stop doing so.
+        hidden: Option<String>,
     },
 }
 
@@ -105,8 +107,15 @@ impl fmt::Display for Conflict {
                     listed.join(", ")
                 )
             }
-            Self::Wildcard { name, target } => {
-                write!(f, "the wildcard record {name} leads its visitors to {target}")
+            Self::Wildcard { name, target, hidden } => {
+                write!(f, "the wildcard record {name} leads its visitors to {target}")?;
+                match hidden {
+                    Some(parent) => write!(
+                        f,
+                        ", and would no longer answer for {parent} or the other names below that"
+                    ),
+                    None => Ok(()),
+                }
             }
         }
     }

@@ -177,6 +177,7 @@ pub struct Proof {
 /// The hosts to which DNS may lead the visitors of a host name. It ends with the name's routes and records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Entrance {
     /// The hosts that have served the name. One that is no entry host any more goes on until it leaves this set.
     pub hosts: BTreeSet<String>,
@@ -205,6 +206,12 @@ pub struct Entrance {
     /// The addresses whose hosts serve the name, but at which no test has reached the site.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unreached: BTreeMap<IpAddr, Reach>,
+    /// The addresses that somebody has added beside the leader's.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub foreign: BTreeSet<IpAddr>,
+    /// Whether a command waits for the next comparison with the zone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchecked: bool,
     /// Who else gets the visitors. `problem` has the same in words.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conflict: Option<Conflict>,
@@ -214,6 +221,9 @@ pub struct Entrance {
     /// Whether the name was taken from somebody else's wildcard before. So `down` and `up` need no second hand-over.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_hide_wildcard: bool,
+    /// Whether its last address records were behind Cloudflare's proxy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_proxied: bool,
     /// Whether an administrator wants the records deleted. The name has no route then.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_pruned: bool,
@@ -227,6 +237,7 @@ impl Entrance {
         self.problem = None;
         self.conflict = None;
         self.consent = None;
+        self.is_unchecked = false;
     }
 
     /// For how long resolvers may keep the records that the leader has written, in seconds.

@@ -54,7 +54,7 @@ pub struct RecordView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordState {
-    /// Its name has a route.
+    /// Its name has a route, or is the target of the CNAME of one.
     InUse,
     /// Its name has none. The leader deletes it when its host leaves the cluster.
     NoRoute,
@@ -66,6 +66,8 @@ pub enum RecordState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordChange {
+    /// Makes the leader compare a name with its zone now.
+    Check(String),
     /// Gives the visitors of a name to this cluster.
     Take {
         /// The host name.

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use fleet_types::State;
-use fleet_types::ingress::{Conflict, Entrance, Entry, Identity, Reach, RecordState, Zone};
+use fleet_types::ingress::{Conflict, Entrance, Entry, Identity, Reach, RecordState, Tls, Zone};
 
 use super::{addresses, claimant, host_names, wish};
 use crate::dns::commands::check_prune;
+use crate::dns::keeper::own_addresses;
 use crate::dns::listing::Listing;
 use crate::dns::plan::Plan;
 use crate::dns::update::Update;
 use crate::entries::is_kept;
 use crate::identity::identity;
-use crate::tests::{NOW, project, put, serve, servers, settle};
-use crate::view::{problems, view};
+use crate::tests::{NOW, project, put, route, serve, servers, settle};
+use crate::view::{outages, problems, view};
 
 fn with_zone() -> State {
     let mut state = servers();
@@ -128,6 +129,34 @@ fn status_names_an_address_that_is_left_out() {
         "{}",
         sentences(&state)
     );
+    assert_eq!(outages(&state, NOW).len(), 1, "the name has no other address");
+}
+
+#[test]
+fn a_route_keeps_the_former_address_of_a_present_host() {
+    let made =
+        [(super::address(1), "h1".to_owned()), (super::address(9), "removed".to_owned())].into();
+    let entrance = Entrance { made, ..Entrance::default() };
+    assert_eq!(own_addresses(&servers(), &[].into(), &entrance, true), addresses(&[1]));
+    assert_eq!(own_addresses(&servers(), &[].into(), &entrance, false), addresses(&[]));
+}
+
+#[test]
+fn a_record_that_the_cname_of_a_route_needs_is_not_pruned() {
+    let mut state = with_former_name();
+    put(&mut state, "project/shop", &project(&[route("www.a.b", "", Tls::Off)]));
+    put(
+        &mut state,
+        "ingress/entrance/www.a.b",
+        &Entrance { alias: Some("a.b".to_owned()), ..Entrance::default() },
+    );
+    assert_eq!(view(&state, NOW).records.unwrap()[0].state, RecordState::InUse);
+    assert!(
+        check_prune(&state, &["a.b".to_owned()].into())
+            .unwrap_err()
+            .to_string()
+            .contains("CNAME of www.a.b")
+    );
 }
 
 #[test]
@@ -144,6 +173,7 @@ fn a_cluster_that_has_lost_a_name_forgets_its_records_and_names_the_owner() {
         listing: Some(listing),
         hosts: host_names(&addresses(&[1])),
         has_new_ttl: false,
+        is_check: false,
         slowdown: 1,
     };
     let mut entrance = Entrance::default();

@@ -4,7 +4,7 @@ use fleet_types::ingress::Conflict;
 
 use super::{NAME, address, addresses, apply, by_hand, claimant, listed, text, wish};
 use crate::dns::mark::{Claimant, Mark};
-use crate::dns::plan::{Found, Plan, Wildcard, Wish, plan};
+use crate::dns::plan::{Found, Plan, Step, Wildcard, Wish, plan};
 use crate::zones::{Data, Record};
 
 fn own() -> Claimant {
@@ -182,12 +182,13 @@ fn a_restored_cluster_supersedes_its_source_once_the_site_works_there() {
     let successor = claimant("own", 2, 100);
     let mut records = written(&own(), &[1, 2]);
     records.push(by_hand(9));
-    let waiting = write(
-        &mut records,
-        &successor,
-        &Wish { drops_strangers: true, hosts: addresses(&[3]), ..wish(&[]) },
-    );
-    assert!(waiting.waits && waiting.steps.is_empty());
+    for source in [own(), of_0_6(own())] {
+        for has_route in [true, false] {
+            let wish = Wish { has_route, hosts: addresses(&[3]), ..without_route() };
+            let waiting = write(&mut written(&source, &[1, 2]), &successor, &wish);
+            assert!(waiting.waits && waiting.steps.is_empty(), "{waiting:?}");
+        }
+    }
 
     write(&mut records, &successor, &wish(&[3]));
     let conflict = write(&mut records, &own(), &wish(&[1])).conflict;
@@ -258,6 +259,11 @@ fn records_without_the_mark_stay_beside_the_own_ones() {
     assert_eq!(write(&mut records, &own(), &wish(&[2])).conflict, None);
     assert!(records.contains(&policy));
 
+    let mut taken = records.clone();
+    let consent = Some(Conflict::Records(write(&mut taken, &own(), &wish(&[2])).foreign));
+    write(&mut taken, &own(), &Wish { consent, ..wish(&[2]) });
+    assert_eq!(listed(&taken), addresses(&[2]));
+
     // That of an entry host would stay when the host dies.
     records.push(by_hand(3));
     assert!(write(&mut records, &own(), &wish(&[2])).conflict.is_some());
@@ -293,6 +299,9 @@ fn a_wildcard_that_leads_here_is_no_obstacle_and_passes_its_cdn_on() {
     assert!(!write_below(Some(&wildcard), &mut records, &own(), &wish(&[1])).hides_wildcard);
     assert_eq!(records[0], Record { is_proxied: true, ..by_hand(1) });
 
+    let after_a_gap = plan(&Found::default(), &own(), &Wish { was_proxied: true, ..wish(&[1]) });
+    assert!(after_a_gap.steps.contains(&Step::Add(records[0].clone())));
+
     // The leader has died before it could add the mark.
     records.truncate(1);
     write(&mut records, &own(), &Wish { unconfirmed: addresses(&[1]), ..wish(&[2]) });
@@ -315,4 +324,25 @@ fn the_records_of_a_removed_route_stay_until_their_hosts_go_or_they_are_pruned()
         write(&mut records, &own(), &wish);
         assert_eq!(records, []);
     }
+}
+
+#[test]
+fn a_deeper_name_does_not_silently_hide_its_parent_from_the_wildcard_of_a_route() {
+    let wildcard = Wildcard { records: written(&own(), &[1]), ..wildcard_to(1) };
+    let conflict = |name: &str| {
+        write_below(
+            Some(&wildcard),
+            &mut Vec::new(),
+            &own(),
+            &Wish { name: name.to_owned(), ..wish(&[1]) },
+        )
+        .conflict
+    };
+    assert_eq!(conflict("shop.a.test"), None);
+    assert!(
+        conflict("api.shop.a.test")
+            .unwrap()
+            .to_string()
+            .contains("no longer answer for shop.a.test")
+    );
 }

@@ -88,8 +88,15 @@ async fn the_wildcard_that_answers_is_that_of_the_closest_parent() {
     ] {
         let (_folder, zone) = program::start(&format!("{records}\n"));
         let conflict = write(&zone, &Wish { name: name.to_owned(), ..wish(&[1]) }).await.conflict;
-        let found = conflict
-            .map_or_default(|conflict| conflict.to_string().replace("the wildcard record ", ""));
+        let found = conflict.map_or_default(|conflict| {
+            conflict
+                .to_string()
+                .replace("the wildcard record ", "")
+                .split(", and would")
+                .next()
+                .unwrap()
+                .to_owned()
+        });
         assert_eq!(found, expected, "{name} with {records}");
     }
 }
@@ -105,7 +112,7 @@ async fn a_dry_run_shows_each_change_of_dns_and_makes_none() {
     state.ingress.zones.insert("a.test".to_owned(), Zone { keeps_addresses: true, ..zone });
     let before = lines(&folder);
 
-    let routes = ["new.a.test", "used.a.test", "www.a.test", "x.old.a.test"]
+    let routes = ["new.a.test", "used.a.test", "www.a.test", "x.y.old.a.test"]
         .map(|name| route(name, "", Tls::Off));
     let shown = preview(&state, "shop", &project(&routes), false).await;
     let changes: Vec<_> = shown
@@ -114,7 +121,7 @@ async fn a_dry_run_shows_each_change_of_dns_and_makes_none() {
         .map(|change| format!("{} {} {}", change.action, change.name, change.host))
         .collect();
     assert_eq!(changes, ["create new.a.test A 1.2.3.1 h1", "create new.a.test A 1.2.3.2 h2"]);
-    let causes = ["(192.0.2.9)", "a CNAME to b.test", "the wildcard record *.old.a.test"];
+    let causes = ["(192.0.2.9)", "a CNAME to b.test", "no longer answer for y.old.a.test"];
     assert_eq!(shown.warnings.len(), causes.len(), "{shown:?}");
     assert!(
         shown.warnings.iter().zip(causes).all(|(warning, cause)| warning.contains(cause)),

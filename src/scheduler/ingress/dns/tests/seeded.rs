@@ -78,6 +78,7 @@ impl Cluster {
             wish: Wish::new(NAME, &self.entrance, listing.as_ref(), hosts),
             listing,
             has_new_ttl: false,
+            is_check: false,
             slowdown: 1,
         }
     }
