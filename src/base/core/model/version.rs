@@ -73,6 +73,8 @@ pub enum Feature {
     Retirement,
     /// The kinds of findings from [`FindingKind::SetAside`](super::FindingKind::SetAside) on, and `raft/peers.json`.
     WaysOut,
+    /// Marks of format 2 in DNS zones, tests of the addresses that are published there, and the commands for records.
+    DnsOwners,
 }
 
 impl Feature {
@@ -100,7 +102,11 @@ impl Feature {
             | Self::EntryFailover
             | Self::NewestVolumes
             | Self::ComposeSteps => 11,
-            Self::Standby | Self::DeployedSecrets | Self::Retirement | Self::WaysOut => 12,
+            Self::Standby
+            | Self::DeployedSecrets
+            | Self::Retirement
+            | Self::WaysOut
+            | Self::DnsOwners => 12,
         }
     }
 

@@ -20,7 +20,7 @@ impl Server {
         state: &State,
         change: &RecordChange,
     ) -> Result<(), CommandError> {
-        if !self.client.supports(Feature::WaysOut) {
+        if !self.client.supports(Feature::DnsOwners) {
             return Err(CommandError::Refused(IngressProblem::ServersOutdated.to_string()));
         }
         if state.backups.settings.is_drill {
@@ -52,11 +52,11 @@ impl Server {
                 check_prune(state, names)?;
                 for name in names {
                     let is_kept = is_kept(state, name);
-                    entrances
-                        .update(name, &[], |entrance| {
-                            Ok::<_, CommandError>(prune(entrance, is_kept))
-                        })
-                        .await?;
+                    let change = |entrance: &mut Entrance| {
+                        prune(entrance, is_kept);
+                        Ok::<_, CommandError>(())
+                    };
+                    entrances.update(name, &[], change).await?;
                 }
                 Ok(())
             }
@@ -65,7 +65,7 @@ impl Server {
 
     /// Makes the leader compare the names of a project with their zones, so that `up` prints what is true now.
     pub async fn check_dns(&self, state: &State, project: &Project) {
-        if !self.client.supports(Feature::WaysOut) {
+        if !self.client.supports(Feature::DnsOwners) {
             return;
         }
         let names: BTreeSet<_> = project.routes().map(|(_, route)| &route.host).collect();

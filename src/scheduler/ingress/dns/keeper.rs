@@ -152,7 +152,7 @@ impl Keeper {
         tasks: &mut Tasks,
     ) -> Option<Round<'a>> {
         let records = &state.ingress;
-        let has_old_servers = !self.writer.client.supports(Feature::WaysOut);
+        let has_old_servers = !self.writer.client.supports(Feature::DnsOwners);
         let claimant =
             Claimant::new(records.account.as_ref()?, records.identity.as_ref()?, has_old_servers);
         if std::mem::replace(&mut self.had_old_servers, has_old_servers) && !has_old_servers {

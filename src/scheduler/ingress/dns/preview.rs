@@ -39,7 +39,7 @@ pub struct Preview {
 impl Server {
     /// What would change in DNS if the project `name` became this one.
     pub async fn preview_dns(&self, state: &State, name: &str, project: &Project) -> Preview {
-        let has_old_servers = !self.client.supports(Feature::WaysOut);
+        let has_old_servers = !self.client.supports(Feature::DnsOwners);
         Box::pin(preview(state, name, project, has_old_servers)).await
     }
 }

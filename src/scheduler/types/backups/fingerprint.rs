@@ -55,7 +55,7 @@ const OF_SCHEDULER: &[Exception] = &[
     ("alert/hook/", Needed::AllBut(&["outbox"])),
     ("alert/ledger", Needed::Nothing),
     // These change with probes, failovers and each attempt to get a certificate.
-    (ingress::ENTRANCE, Needed::Only(&[])),
+    (ingress::ENTRANCE, Needed::Only(&["may_hide_wildcard", "is_proxied"])),
     (ingress::NAME, Needed::Only(&["certificate"])),
     (ingress::OCCUPIED, Needed::Nothing),
     // Each backup writes these, and must not cause the next one.
