@@ -65,8 +65,9 @@ impl History {
                     "Changes": version.changes,
                     "Details": version.details,
                     "Restores": version.restores,
-                    "Failure": version.failure,
-                    "Outcome": version.result().map(Outcome::word),
+                    "Failure": version.own_failure(),
+                    "FailedServices": version.own_failure_text().map_or_default(|_| version.failed_services()),
+                    "Outcome": version.own_result().map(Outcome::word),
                 }))?;
             }
             let commit = version.short_commit().unwrap_or_else(|| "-".to_owned());
@@ -96,9 +97,10 @@ fn changes(version: &Version) -> String {
     let restores = version.restores.map_or_default(|number| format!("back to {number}: "));
     // Only a failed update has the state `failed`. After any other failure, the version is in force.
     let when = if version.has_recovered { " at first" } else { "" };
-    let other = || version.why_failed().map(|why| format!("its deployment failed{when}: {why}"));
-    let failure = version.failure.clone().or_else(other);
-    let failure = failure.map_or_default(|why| format!("; {why}"));
+    let failure = version.own_failure_text().map_or_default(|why| match version.own_failure() {
+        Some(_) => format!("; {why}"),
+        None => format!("; its deployment failed{when}: {why}"),
+    });
     format!("{restores}{}{failure}", all.join(", "))
 }
 

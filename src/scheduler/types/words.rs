@@ -135,7 +135,7 @@ impl ProjectView {
         let is_last = self.project.history.last() == Some(version);
         if is_last && changing().any(|(name, _)| self.progress.blocked.contains_key(name)) {
             Fate::Paused
-        } else if version.failure.is_some() {
+        } else if version.own_failure().is_some() {
             Fate::Failed
         } else if !is_last && !self.is_back(version) {
             Fate::Replaced
@@ -172,7 +172,8 @@ impl ProjectView {
     fn is_back(&self, version: &Version) -> bool {
         let mut setbacks =
             self.project.services.values().filter_map(|service| service.setback.as_ref());
-        self.project.history.iter().rfind(|version| version.failure.is_none()) == Some(version)
+        self.project.history.iter().rfind(|version| version.own_failure().is_none())
+            == Some(version)
             && setbacks.any(|setback| !setback.has_gone_on)
     }
 }

@@ -35,9 +35,10 @@ pub(super) async fn add(
             Fate::PartlyBack | Fate::Paused | Fate::Failed => Tone::Warn,
         };
         let restores = version.restores.map(|number| format!("back to version {number}"));
+        let failure = version.own_failure().and(version.own_failure_text());
         vec![
             Cell::new(format!("Version {}", version.number)).note(restores.unwrap_or_default()),
-            Cell::badge(tone, fate.word()).note(version.failure.as_deref().unwrap_or_default()),
+            Cell::badge(tone, fate.word()).note(failure.unwrap_or_default()),
             outcome(version),
             Cell::new(ago(version.at)).note(origin(version)),
             Cell::tags(version.changes.keys()),
@@ -91,10 +92,10 @@ pub(super) async fn add(
 
 /// What the controller has decided of the command that has deployed a version.
 fn outcome(version: &Version) -> Cell {
-    let Some(result) = version.result() else { return Cell::default() };
+    let Some(result) = version.own_result() else { return Cell::default() };
     let tone = if *result == Outcome::Succeeded { Tone::Good } else { Tone::Warn };
     // The state has the reason of a failed update already.
-    let why = version.why_failed().filter(|_| version.failure.is_none());
+    let why = if version.own_failure().is_some() { None } else { version.own_failure_text() };
     Cell::badge(tone, result.word()).note(why.unwrap_or_default())
 }
 

@@ -56,6 +56,23 @@ pub(super) fn all_clients_have_the_same_outcome(host: &Host) {
     assert!(!late.try_shell("portolan status").contains("of late has failed"));
     late.shell(r#"compose history --format json | grep '"Outcome":"failed"'"#);
     late.shell("compose history | grep 'current .*its deployment failed at first: late-web-1 has no place'");
+
+    // A later failure is reported, but a version that has run well stays a good one.
+    let check = "test ! -e /sick";
+    let good = Project::new(host, "good", &file(check, "container_name: front"));
+    good.shell("compose up -d --wait; docker exec front touch /sick");
+    good.wait_for("compose ps | grep unhealthy", seconds(60));
+    good.fails("compose up -d --wait", &["front on h1 is unhealthy"]);
+    assert_eq!(last_deployment(&good)["State"], "failed");
+    assert!(!good.shell("compose history; compose history --format json").contains("fail"));
+    good.shell("compose down");
+
+    good.write("compose.yaml", &file("false", "container_name: front"));
+    good.fails("compose up -d --wait", &["front on h1 is unhealthy"]);
+    good.shell("compose history | grep -F 'front on h1 is unhealthy (service web)'");
+    good.shell(
+        r#"compose history --format json | grep -F '"FailedServices":["web"]'; compose down"#,
+    );
 }
 
 /// The library's connection, and a browser of the web interface.

@@ -5,7 +5,8 @@
 //! but goes on with the time of `--wait-timeout`.
 //!
 //! A failed deployment is followed further, whenever its project is planned anyway, because the fleet keeps
-//! trying. When its expectation is met at last, `status` stops reporting it.
+//! trying. When its expectation is met at last, `status` stops reporting it. A version that has not failed is followed in the same
+//! way until it has run well.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::admin::unreachable;
 
-/// The deployments whose expectations are open or unmet, by project.
+/// The deployments whose expectations are open or unmet, or whose versions have yet to run well, by project.
 #[derive(Default)]
 pub(super) struct Outcomes(BTreeMap<String, Followed>);
 
@@ -38,8 +39,11 @@ impl Outcomes {
         // The state may have an outdated copy of an unreadable record, and that must not be written back.
         let Some(project) = project.filter(|_| state.unreadable.is_empty()) else { return };
         let (open, revision) = (project.open_expectation(), project.revision);
-        let Some(expectation) = open.or(project.unmet_expectation()) else { return };
-        let expectation = Expectation { revision, ..expectation.clone() };
+        let of_command = open.or(project.unmet_expectation());
+        let Some(expectation) = of_command.cloned().or_else(|| project.missing_proof()) else {
+            return;
+        };
+        let expectation = Expectation { revision, ..expectation };
         let stored = state.progress.get(&plan.project).filter(|own| expectation.is_planned(own));
         let are_orders_stored = stored.is_some();
         let since = stored.and_then(|progress| progress.awaited_since).unwrap_or(state.now);
@@ -63,7 +67,7 @@ impl Outcomes {
         match (tracker.observe(&seen, elapsed), open) {
             (Some(outcome), Some(_)) => {
                 let mut record = project.clone();
-                record.conclude_deployment(outcome);
+                record.conclude_observed_deployment(outcome, &seen);
                 plan.record = Some(record);
             }
             (None, Some(_)) => {
@@ -71,7 +75,11 @@ impl Outcomes {
             }
             (Some(Outcome::Succeeded), None) => {
                 let mut record = project.clone();
-                record.note_recovery();
+                if of_command.is_some() {
+                    record.note_recovery();
+                } else {
+                    record.note_good_run();
+                }
                 plan.record = Some(record);
             }
             (_, None) => {}
@@ -129,7 +137,7 @@ fn after_plan<'a>(
 #[cfg(test)]
 mod tests {
     use fleet_types::outcome::{DeploymentState, Obstacle};
-    use fleet_types::{Progress, Version};
+    use fleet_types::{Health, Instance, Phase, Progress, Version, Wanted};
 
     use super::*;
 
@@ -175,6 +183,34 @@ mod tests {
         let failure = Outcome::failed([Obstacle::TimedOut]);
         assert_eq!(state.projects["shop"].outcome_of(2), Some(&failure));
         assert!(outcomes.0.is_empty());
+    }
+
+    #[test]
+    fn a_version_is_followed_beyond_its_outcome_until_it_has_run_well() {
+        let (mut outcomes, mut state, now) =
+            (Outcomes::default(), deployed(None), base::time::now());
+        let project = state.projects.get_mut("shop").unwrap();
+        project.services.entry("web".to_owned()).or_default();
+        let mut instance = Instance { wanted: Wanted::Run, ..Instance::default() };
+        instance.service = "web".to_owned();
+        let assignment = state.assignments.entry("shop".into()).or_default().entry("h1".into());
+        assignment.or_default().instances.insert("web-1".to_owned(), instance);
+        state.hosts.entry("h1".to_owned()).or_default();
+        state.live.insert("h1".to_owned());
+
+        for (health, is_written, ran_well_at) in [
+            (Health::Starting, true, None),
+            (Health::Unhealthy, false, None),
+            (Health::Healthy, true, Some(2)),
+            (Health::Healthy, false, Some(2)),
+        ] {
+            let report =
+                Report { phase: Phase::Running, health: Some(health), ..Report::default() };
+            let status = state.statuses.entry("shop".into()).or_default().entry("h1".into());
+            status.or_default().reports.insert("web-1".to_owned(), report);
+            assert_eq!(round(&mut outcomes, &mut state, false, now), (is_written, false));
+            assert_eq!(state.projects["shop"].history[0].ran_well_at, ran_well_at, "{health:?}");
+        }
     }
 
     #[test]

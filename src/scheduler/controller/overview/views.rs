@@ -75,7 +75,7 @@ pub(super) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
     for (name, project) in &state.projects {
         let (progress, last) = (
             state.progress.get(name),
-            project.history.iter().rfind(|version| version.failure.is_none()),
+            project.history.iter().rfind(|version| version.own_failure().is_none()),
         );
         let mut line = ProjectLine {
             unplaced: progress.map_or(0, |progress| progress.unplaced_count),

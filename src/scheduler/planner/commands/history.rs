@@ -1,8 +1,8 @@
 //! The versions of a project, and the way back to one (pure).
 //!
-//! A version is *good* if its deployment didn't fail, or if the cluster completed it later. Without a number, `rollback` chooses
-//! the last good version that differs from what runs. If the newest version has failed, it chooses the last good one even if that
-//! already runs. A build that was rolled back returns only with a new build.
+//! A version is *good* if its deployment didn't fail, if the cluster completed it later, or if it had run well before. Without a
+//! number, `rollback` chooses the last good version that differs from what runs. If the newest version or its last update has
+//! failed, it chooses the last good one even if that already runs. A build that was rolled back returns only with a new build.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,7 +122,7 @@ pub(super) fn record(
         new.services.entry(name).and_modify(|service| service.replicas = replicas);
     }
     let old = last.as_deref().and_then(|version| Edition::read(version, given)).unwrap_or_default();
-    let (changed, number) =
+    let (mut changed, number) =
         (new.changes(&old), last.as_deref().map_or(0, |version| version.number) + 1);
     // A rollback makes a version even if no service differs, so that its outcome is not that of the version it leaves.
     let is_repeated =
@@ -132,6 +132,13 @@ pub(super) fn record(
         let is_tried = project.services.values().all(|service| service.setback.is_none());
         last?.failure.take_if(|_| is_tried);
         return None;
+    }
+    // A change that was rolled back is a change again, although the failed version has it too.
+    if last.is_some_and(|last| last.failure.is_some()) {
+        changed.extend(new.services.keys().filter(|name| {
+            project.services.get(*name).and_then(Service::release_revision)
+                == Some(project.revision)
+        }));
     }
     let image = |name: &&String| {
         ((*name).clone(), new.services.get(*name).map(|service| service.image.name.clone()))
@@ -252,7 +259,8 @@ fn choose(
             .any(|service| !present.is_job(service) && !edition.is_job(service))
     };
     // After a failure, the last good version is meant, even if the fleet has gone back to it by itself.
-    let follows_failure = project.history.last().is_some_and(Version::has_failed);
+    let follows_failure =
+        project.history.last().is_some_and(|last| last.has_failed() || last.failure.is_some());
     let good = project.history.iter().rev().filter(|version| !version.has_failed());
     let found = good.filter_map(read).find(|version| follows_failure || differs(version));
     let none = "the project has no other version that has worked; \"compose history\" lists all";

@@ -25,11 +25,9 @@ use crate::reasons::Cause;
 pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let (services, revision) = (&view.project.services, view.project.revision);
     let may = |service: &Service| {
-        service.previous.is_some()
-            && service.is_changing()
-            && service.update.on_failure == OnFailure::Rollback
+        service.previous.is_some() && service.update.on_failure == OnFailure::Rollback
     };
-    let mut changing = services.iter().filter(|(_, service)| may(service));
+    let mut changing = changing(view).into_iter().filter(|(_, service)| may(service));
     let Some((failed, why)) =
         changing.find_map(|(name, service)| Some((name, fatal_failure(view, name, service)?)))
     else {
@@ -71,12 +69,25 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
         note_kept(version, &fates);
         version.failure =
             Some(format!("{}{}{older_secrets}", Cause::RolledBack(why), version.kept));
+        version.failed_service = Some(failed.to_owned());
     }
     record.end_releases();
     draft.mark_busy();
     draft.plan.progress.busy_services.extend(services.keys().cloned());
     draft.plan.record = Some(record);
     true
+}
+
+/// The services with an update. Each follows its dependencies, whose failure may be the cause of its own.
+fn changing<'a>(view: &PlanningView<'a>) -> Vec<(&'a str, &'a Service)> {
+    let services = &view.project.services;
+    if !services.values().any(Service::is_changing) {
+        return Vec::new();
+    }
+
+    let all = view.project.in_order().into_iter();
+    let all = all.filter_map(|name| Some((name, services.get(name)?)));
+    all.filter(|(_, service)| service.is_changing()).collect()
 }
 
 /// The services that a failure concerns, each with the reason why it doesn't go back, if there is one.
@@ -170,7 +181,7 @@ fn with_dependents<'a>(view: &PlanningView<'a>, name: &'a str) -> BTreeSet<&'a s
 /// Records the failures of updates that pause or go on.
 pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     let project = view.project;
-    for (name, service) in project.services.iter().filter(|(_, service)| service.is_changing()) {
+    for (name, service) in changing(view) {
         let goes_on =
             service.policy().on_failure == OnFailure::Continue && service.setback.is_none();
         let is_new =
@@ -187,8 +198,9 @@ pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
                 ..Setback::default()
             });
         }
-        if let Some(version) = record.history.last_mut() {
-            version.failure.get_or_insert_with(|| why.to_string());
+        if let Some(version) = record.history.last_mut().filter(|last| last.failure.is_none()) {
+            version.failure = Some(why.to_string());
+            version.failed_service = Some(name.to_owned());
         }
     }
 }

@@ -123,3 +123,42 @@ fn the_first_mark_of_a_pre_stop_is_no_new_version() {
     assert!(fleet.project().services["web"].has_pre_stop);
     assert_eq!(fleet.project().history.len(), 1);
 }
+
+#[test]
+fn a_version_that_has_run_well_stays_good_when_its_recreation_fails() {
+    for has_third in [false, true] {
+        let mut fleet = Fleet::new(1);
+        fleet.up(&web(1));
+        fleet.up(&web(2));
+        fleet.state.projects.get_mut("p").unwrap().note_good_run();
+        let Change::Up(mut again) = Fleet::deployment(&web(2)) else { unreachable!() };
+        again.recreate.insert("web".to_owned());
+        fleet.submit(&Change::Up(again));
+        fleet.fail("p-web-1");
+        fleet.settle();
+        assert_eq!(fleet.project().last_deployment().unwrap().state, DeploymentState::Failed);
+        assert_eq!(fleet.project().history[1].own_failure_text(), None);
+
+        if has_third {
+            fleet.up(&web(3));
+        }
+        roll_back(&mut fleet);
+        let last = fleet.project().history.last().unwrap();
+        assert_eq!((last.restores.unwrap_or(last.number), &last.failure), (2, &None));
+    }
+}
+
+#[test]
+fn a_failed_update_names_its_service_also_in_the_next_version() {
+    let both = |app: u32, web: u32| json!({"app": {"version": app}, "web": {"version": web}});
+    let mut fleet = Fleet::new(1);
+    fleet.up(&both(1, 1));
+    for app in [2, 3] {
+        fleet.submit(&Fleet::deployment(&both(app, 2)));
+        fleet.fail("p-web-1");
+        fleet.settle();
+        let last = fleet.project().history.last().unwrap();
+        assert_eq!(last.failed_services(), ["web"]);
+        assert_eq!(Vec::from_iter(last.changes.keys()), ["app", "web"]);
+    }
+}

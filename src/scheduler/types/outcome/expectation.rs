@@ -142,20 +142,28 @@ impl Expectation {
 
     /// Whether all is done, provided that there is no obstacle.
     pub(super) fn is_met(&self, seen: &Observation<'_>) -> bool {
+        self.is_planned(seen.progress) && !self.is_busy(seen) && self.unready(seen).next().is_none()
+    }
+
+    /// The containers that are not yet healthy, or have not yet ended, although the command waits for that.
+    pub(super) fn unready<'a>(
+        &'a self,
+        seen: &'a Observation<'_>,
+    ) -> impl Iterator<Item = &'a ObservedContainer<'a>> {
         let awaited = self.awaited(seen.project);
-        let is_ready = |container: &ObservedContainer<'_>| {
-            let ObservedContainer { is_host_up, instance, report, .. } = *container;
+        self.containers(seen).filter(move |container| {
+            let ObservedContainer { is_host_up, instance, report, .. } = **container;
             let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
-            match awaited.get(instance.service.as_str()) {
+            let is_ready = match awaited.get(instance.service.as_str()) {
                 _ if !is_host_up || instance.wanted != Wanted::Run => true,
                 Some(true) => !report.phase.is_alive(),
                 Some(false) => {
                     !report.phase.is_alive() || report.phase == Phase::Running && is_healthy
                 }
                 None => !self.needs_health || report.phase != Phase::Running || is_healthy,
-            }
-        };
-        self.is_planned(seen.progress) && !self.is_busy(seen) && self.containers(seen).all(is_ready)
+            };
+            !is_ready
+        })
     }
 
     /// Whether the fleet still works for this command. Another service may be busy for ever.
@@ -276,7 +284,9 @@ impl Expectation {
         } else {
             Patience::Error
         };
-        let unplaced = seen.progress.unplaced.clone().into_iter();
+        let unplaced = seen.progress.unplaced.clone().into_iter().filter(|(container, _)| {
+            seen.service_of_unplaced(container).is_none_or(|service| self.concerns(service))
+        });
         unplaced.map(|(container, why)| (Obstacle::Unplaced { container, why }, patience)).collect()
     }
 
@@ -314,7 +324,8 @@ impl Expectation {
         // A container that only stays on a drained host breaks no rule of its service.
         let mut stuck = progress.stuck.clone();
         for container in &seen.containers {
-            if !progress.held_back.contains(container.name) {
+            let is_concerned = self.concerns(&container.instance.service);
+            if !is_concerned || !progress.held_back.contains(container.name) {
                 stuck.remove(container.name);
             }
         }

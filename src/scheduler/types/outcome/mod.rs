@@ -13,20 +13,24 @@
 //! such as `stop`; when a later command has changed the project; and while a server of a release leads that
 //! stores no outcomes.
 //!
-//! Start reading at `tracker`, then `expectation`.
+//! Start reading at `tracker`, then `expectation`. `proof` says which versions are good for a rollback, and `cause` which service
+//! has failed.
 //!
 //! # Invariants
 //!
 //! - **A stored outcome doesn't change.** Only another `up` of the same version replaces it.
 //! - **A command that asks for less doesn't undo a failure.** The version counts as failed until the fleet has
 //!   met the expectation that it failed.
+//! - **A version that has run well stays a good one.** `status` reports a later failure, but the history doesn't.
 //! - **A stored expectation counts only for the revision that it names.** An earlier release keeps the field
 //!   without knowing it, and its next command makes it void.
 
+mod cause;
 mod expectation;
 mod observation;
 mod obstacle;
 mod patience;
+mod proof;
 mod stored;
 #[cfg(test)]
 mod tests;

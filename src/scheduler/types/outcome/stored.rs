@@ -7,14 +7,17 @@
 //! Another `up` retries failed starts, pulls and transfers at once, and ignores their earlier errors. It also takes over an
 //! update that is under way.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::expectation::Expectation;
+use super::observation::Observation;
 use super::obstacle::Obstacle;
 use super::tracker::Outcome;
 use crate::records::{Project, Version};
 
-/// Maximum number of obstacles that a version stores.
+/// Maximum number of obstacles that a version stores, and of services that have failed.
 const OBSTACLES_MAX: usize = 5;
 
 /// The outcome of the last `up` or `rollback` that has sent a version.
@@ -24,6 +27,9 @@ pub struct StoredOutcome {
     pub revision: u64,
     /// What the controller has decided.
     pub result: Outcome,
+    /// The first services that have caused a failure.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_services: BTreeSet<String>,
 }
 
 /// Treats an outcome with an obstacle of a later release as missing, so that the project stays readable.
@@ -75,14 +81,27 @@ impl LastDeployment {
 impl Version {
     /// The outcome that counts for it: that of its last deployment, unless an earlier one asked for more and failed.
     pub fn result(&self) -> Option<&Outcome> {
-        let last = self.outcome.as_ref();
-        let failed = last.filter(|stored| stored.result != Outcome::Succeeded);
-        failed.or(self.earlier_failure.as_ref()).or(last).map(|stored| &stored.result)
+        self.counted_outcome().map(|stored| &stored.result)
     }
 
-    /// Whether its update has failed, or its deployment has and the fleet has not made up for that.
+    pub(super) fn counted_outcome(&self) -> Option<&StoredOutcome> {
+        let last = self.outcome.as_ref();
+        let failed = last.filter(|stored| stored.result != Outcome::Succeeded);
+        failed.or(self.earlier_failure.as_ref()).or(last)
+    }
+
+    /// Whether it has never run well, and its update has failed, or its deployment has and the fleet has not made up for that.
     pub fn has_failed(&self) -> bool {
-        self.failure.is_some() || self.has_failed_outcome()
+        self.ran_well_at.is_none() && (self.failure.is_some() || self.has_failed_outcome())
+    }
+
+    /// The services that have caused the failure of [`Self::why_failed`], as far as they are known.
+    pub fn failed_services(&self) -> Vec<&str> {
+        if self.failure.is_some() {
+            return self.failed_service.as_deref().into_iter().collect();
+        }
+        let stored = self.counted_outcome().into_iter();
+        stored.flat_map(|stored| &stored.failed_services).map(String::as_str).collect()
     }
 
     fn has_failed_outcome(&self) -> bool {
@@ -129,8 +148,25 @@ impl Project {
     }
 
     /// Stores the outcome of the present revision.
-    pub fn conclude_deployment(&mut self, mut result: Outcome) {
+    pub fn conclude_deployment(&mut self, result: Outcome) {
+        self.store_outcome(result, BTreeSet::new());
+    }
+
+    /// The same, with what the observation that has decided the outcome says about its cause.
+    pub fn conclude_observed_deployment(&mut self, mut result: Outcome, seen: &Observation<'_>) {
+        let mut failed_services = BTreeSet::new();
+        if let (Outcome::Failed { obstacles, .. }, Some(expectation)) =
+            (&mut result, &self.expectation)
+        {
+            let all = expectation.find_cause(seen, obstacles);
+            failed_services = all.into_iter().take(OBSTACLES_MAX).collect();
+        }
+        self.store_outcome(result, failed_services);
+    }
+
+    fn store_outcome(&mut self, mut result: Outcome, failed_services: BTreeSet<String>) {
         let mut expectation = self.expectation.take().unwrap_or_default();
+        let is_proof = result == Outcome::Succeeded && self.is_proved_by(&expectation);
         if let Outcome::Failed { obstacles, omitted } = &mut result {
             *omitted += obstacles.len().saturating_sub(OBSTACLES_MAX);
             obstacles.truncate(OBSTACLES_MAX);
@@ -140,7 +176,11 @@ impl Project {
             self.unmet = Some(Expectation { wait_seconds: None, ..expectation });
         }
         if let Some(version) = self.history.last_mut() {
-            version.outcome = Some(StoredOutcome { revision: self.revision, result });
+            version.outcome =
+                Some(StoredOutcome { revision: self.revision, result, failed_services });
+        }
+        if is_proof {
+            self.note_good_run();
         }
     }
 

@@ -345,3 +345,125 @@ fn a_container_that_has_run_before_the_command_needs_no_probation() {
         assert_eq!(tracker.observe(&(&view).into(), Duration::ZERO), expected, "{wall_millis}");
     }
 }
+
+/// Deploys the newest version once more.
+fn deploy(project: &mut Project, needs_health: bool, outcome: Outcome) {
+    project.revision += 1;
+    let services = ["web".to_owned()].into();
+    project.begin_deployment(Expectation { services, needs_health, ..Expectation::default() });
+    project.conclude_deployment(outcome);
+}
+
+/// A project whose only version has changed `web`.
+fn with_version(mut project: Project) -> Project {
+    let changes = [("web".to_owned(), Some("web:2".to_owned()))].into();
+    project.history.push(Version { changes, ..Version::default() });
+    project
+}
+
+#[test]
+fn a_version_that_has_run_well_stays_good_while_status_reports_a_later_failure() {
+    for (has_waited, was_seen, is_good) in
+        [(true, false, true), (false, true, true), (false, false, false)]
+    {
+        let mut project = with_version(view("runs").project);
+        deploy(&mut project, has_waited, Outcome::Succeeded);
+        assert_eq!(project.missing_proof().is_none(), has_waited);
+        if was_seen {
+            project.note_good_run();
+        }
+
+        for needs_health in [true, false] {
+            deploy(&mut project, needs_health, Outcome::failed([unplaced(1)]));
+            let version = &project.history[0];
+            assert_eq!(version.has_failed(), !is_good, "{has_waited} {was_seen}");
+            assert_eq!(version.own_failure_text().is_none(), is_good);
+            assert_eq!(project.last_deployment().unwrap().state, DeploymentState::Failed);
+        }
+    }
+}
+
+#[test]
+fn neither_a_stopped_service_nor_a_command_for_another_one_proves_a_version() {
+    let mut project = with_version(view("database").project);
+    let services = ["app".to_owned()].into();
+    project.begin_deployment(Expectation { services, needs_health: true, ..Default::default() });
+    project.conclude_deployment(Outcome::Succeeded);
+    assert_eq!(project.missing_proof().unwrap().services.len(), 2);
+
+    project.services.get_mut("app").unwrap().goal = crate::Goal::Stopped;
+    assert_eq!(project.missing_proof().unwrap().services.len(), 1);
+    project.services.get_mut("web").unwrap().goal = crate::Goal::Stopped;
+    assert_eq!(project.missing_proof(), None);
+}
+
+/// What the history says after `up --wait` of these services. The version has changed `web`, which is in the first state.
+/// The container of `app` is in the second one, and sorts first.
+fn failure_in_history(services: &[&str], web: &str, app: &str) -> String {
+    let (mut view, other) = (view(web), view(app));
+    let mut container = other.containers[0].clone();
+    (container.name, container.instance.service) = ("a-name".into(), "app".into());
+    view.containers.push(container);
+    view.project.services.entry("app".into()).or_default().started = 2;
+    if app == "unplaced" {
+        view.progress.unplaced_services.insert("app".into());
+        view.progress.unplaced.insert("p-app-1".into(), "no room".into());
+    }
+    if app == "starting" {
+        view.progress.busy_services.insert("app".into());
+        view.progress.waiting.insert("app".into(), "web".into());
+    }
+
+    view.project = Project { revision: 2, ..with_version(view.project) };
+    view.project.begin_deployment(Expectation {
+        services: services.iter().map(|name| (*name).to_owned()).collect(),
+        needs_health: true,
+        wait_seconds: Some(0),
+        ..Expectation::default()
+    });
+    let (mut project, seen) = (view.project.clone(), (&view).into());
+    let mut tracker = OutcomeTracker::new(project.expectation.clone().unwrap());
+    project.conclude_observed_deployment(tracker.observe(&seen, Duration::ZERO).unwrap(), &seen);
+    project.history[0].own_failure_text().unwrap()
+}
+
+#[test]
+fn the_history_names_the_service_that_has_caused_the_failure() {
+    let late = Obstacle::TimedOut;
+    for (services, web, app, expected) in [
+        (&[][..], "unhealthy", "down", "web-1 on h1 is unhealthy (service web)"),
+        (&[], "healthy", "down", "a-name: h1 is down (service app)"),
+        (&[], "database+unhealthy+blocked", "runs", "web-1 on h1 is unhealthy (service web)"),
+        (
+            &["app"],
+            "database+unhealthy+blocked",
+            "runs",
+            "app can't go on: web-1 is unhealthy (service web)",
+        ),
+        (&["web"], "unplaced", "unplaced", "web-2 has no place: no host fits (service web)"),
+        (&["app"], "unplaced", "unplaced", "p-app-1 has no place: no room (service app)"),
+        (
+            &[],
+            "imageless+healthy",
+            "healthy",
+            "https://a.b doesn't answer: imageless (service web)",
+        ),
+        (&[], "starting", "healthy", &format!("{late} (service web)")),
+        (&[], "starting", "starting", &format!("{late} (services app, web)")),
+        (&[], "database+starting", "starting", &format!("{late} (service web)")),
+    ] {
+        assert_eq!(failure_in_history(services, web, app), expected, "{services:?} {web} {app}");
+    }
+}
+
+#[test]
+fn another_service_that_is_misplaced_fails_no_command() {
+    let mut view = view("runs");
+    view.progress.stuck.insert("web-1".into(), "its volume is on h2".into());
+    view.progress.held_back.insert("web-1".into());
+    for (service, word) in [("web", "failed"), ("db", "succeeded")] {
+        let services = [service.to_owned()].into();
+        let mut tracker = OutcomeTracker::new(Expectation { services, ..Expectation::default() });
+        assert_eq!(tracker.observe(&(&view).into(), Duration::ZERO).unwrap().word(), word);
+    }
+}

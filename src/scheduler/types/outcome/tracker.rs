@@ -24,7 +24,8 @@ pub enum Outcome {
     Succeeded,
     /// An obstacle has lasted for too long. The fleet keeps trying, unless an update was rolled back or paused.
     Failed {
-        /// All that was in the way then, in the order of the sentences. There is at least one.
+        /// All that was in the way then, in the order of the sentences. A stored outcome has the cause first. There is at
+        /// least one.
         obstacles: Vec<Obstacle>,
         /// The number of further obstacles for which a stored outcome has no room.
         omitted: usize,

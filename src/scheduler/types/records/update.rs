@@ -141,6 +141,9 @@ pub struct Version {
     pub restores: Option<u64>,
     /// Why its update has failed.
     pub failure: Option<String>,
+    /// The service whose update has failed so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_service: Option<String>,
     /// What has not gone back after that failure. It outlasts another try, which finds these services unchanged.
     #[serde(skip_serializing_if = "KeptServices::is_empty")]
     pub kept: KeptServices,
@@ -153,6 +156,9 @@ pub struct Version {
     /// Whether the fleet has met the expectation of a failed deployment afterwards.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_recovered: bool,
+    /// The project's revision at which the version was first seen to run well. No later failure counts against it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ran_well_at: Option<u64>,
 }
 
 impl Version {
