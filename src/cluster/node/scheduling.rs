@@ -121,6 +121,8 @@ pub(super) fn start_host(
         engine_runs: Some(docker::engine_runs),
         // `agent -dev` doesn't know the projects of its earlier runs, or of another agent on this Engine.
         image_delay: local.config.docker.remove_images_after.filter(|_| !local.config.dev),
+        finds_former_containers: !local.config.dev,
+        proxy_folder: data_dir.join("ingress"),
     });
     let logs = tunnels.logs();
     spawn_with_identity(local, tasks, |shutdown| logs.run(shutdown));

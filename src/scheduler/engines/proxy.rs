@@ -13,6 +13,8 @@ use tokio::time::timeout;
 
 /// The name of the proxy's container, and of its bridge.
 pub const CONTAINER: &str = "portolan-ingress";
+/// The label of that container. Its value is the proxy's folder, so that no other agent on this Engine touches the container.
+pub const LABEL: &str = "portolan.ingress";
 /// The header in which the proxy names the options and settings that it has loaded.
 pub const SETUP_HEADER: &str = "Portolan-Setup";
 /// The header in which it names its cluster.

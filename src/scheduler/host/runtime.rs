@@ -117,7 +117,7 @@ impl Creation<'_> {
 }
 
 /// A container engine. It never touches a container that the scheduler did not create, except in
-/// [`Runtime::take_over`]. Each method may be repeated after a crash, and its future may be dropped.
+/// [`Runtime::take_over`] and [`Runtime::remove_former`]. Each method may be repeated after a crash, and its future may be dropped.
 pub trait Runtime: Send + Sync + 'static {
     /// Describes the host.
     fn inventory(&self) -> impl Future<Output = Result<Inventory, RuntimeError>> + Send;
@@ -268,6 +268,11 @@ pub trait Runtime: Send + Sync + 'static {
         _luggage: &fleet_types::volumes::Luggage,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
         self.remove(id, false)
+    }
+
+    /// Stops and removes one of [`Host::former_containers`], and keeps all its volumes.
+    fn remove_former(&self, _id: &str) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        std::future::ready(Ok(()))
     }
 
     /// Keeps the content that [`Self::remove_stray`] could not keep at once, also before a restart of the agent.

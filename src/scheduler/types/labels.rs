@@ -35,7 +35,7 @@ pub const COMPOSE_NETWORK: &str = "com.docker.compose.network";
 /// A volume's name in the Compose file.
 pub const COMPOSE_VOLUME: &str = "com.docker.compose.volume";
 
-/// The id of the node that has created a container. No other agent on this Engine touches it.
+/// The id of the node that has created a container. No other agent on this Engine touches it while that node is a member.
 pub const NODE: &str = "portolan.node";
 /// The project of a container that the scheduler has created.
 pub const PROJECT: &str = "portolan.project";

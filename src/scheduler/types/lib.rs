@@ -71,13 +71,13 @@ pub use problem::{IngressProblem, Problem, date};
 pub use reach_warnings::reach_warnings;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
-    Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, Goal, Handover,
-    HandoverResult, Healing, Health, History, Host, HostFiles, HostSettings, Image, Instance,
-    JobRun, Journal, KeptServices, Loss, Move, Network, NotedVariables, OnFailure, Options,
-    OrderOptions, OwnData, Phase, Placement, Platform, Policy, Port, Presence, PrimaryRule,
-    Progress, Project, Reach, ReleasePart, Report, Resources, Restart, Role, Rollout, RolloutCheck,
-    RolloutStatus, SLOT, Service, Setback, Spec, Status, Upkeep, Version, Volume, VolumeHost,
-    VolumePattern, Wanted, WhyKept,
+    Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, FormerContainer, Goal,
+    Handover, HandoverResult, Healing, Health, History, Host, HostFiles, HostSettings, Image,
+    Instance, JobRun, Journal, KeptServices, Loss, Move, Network, NotedVariables, OnFailure,
+    Options, OrderOptions, OwnData, Phase, Placement, Platform, Policy, Port, Presence,
+    PrimaryRule, Progress, Project, Reach, ReleasePart, Report, Resources, Restart, Role, Rollout,
+    RolloutCheck, RolloutStatus, SLOT, Service, Setback, Spec, Status, Upkeep, Version, Volume,
+    VolumeHost, VolumePattern, Wanted, WhyKept,
 };
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,

@@ -1,5 +1,6 @@
 //! What can be wrong in the fleet, and the sentences in which `status` and the web interface report it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -82,6 +83,8 @@ pub enum Problem {
     RouteRefused { project: String, url: String, container: String, host: String, port: u16 },
     /// A file system with the data of Docker or of the agent has next to no room.
     DiskFull { host: String, disk: Disk },
+    /// Containers of an earlier agent may run on a host. Each name comes with its id.
+    FormerContainers { host: String, containers: BTreeMap<String, String> },
     /// Containers are stopped for a move, a backup or a restore.
     VolumesHeld { volumes: String, kind: Kind },
     /// Another host than that of a volume has one with the same name, which no service uses.
@@ -176,6 +179,7 @@ impl Problem {
             | Self::HostsVanished { .. }
             | Self::MovesSlowed { .. }
             | Self::DiskFull { .. }
+            | Self::FormerContainers { .. }
             | Self::VolumesHeld { .. }
             | Self::Backup { .. }
             | Self::BackupWarning { .. }
@@ -192,6 +196,7 @@ impl Problem {
             | Self::PeersTogether { .. }
             | Self::LostWrites { .. }
             | Self::LeftBehind { .. }
+            | Self::FormerContainers { .. }
             | Self::Ingress(IngressProblem::Leaving { .. }) => true,
             Self::Standby { condition, .. } => condition.is_warning(),
             _ => false,
@@ -317,6 +322,13 @@ impl fmt::Display for Problem {
                 let left = size::mebibytes(disk.free);
                 write!(f, "the disk with {path} on {host} is {percent} % full, and has {left} left")
             }
+            Self::FormerContainers { host, containers } => write!(
+                f,
+                "{host} has containers of an earlier agent, which this cluster doesn't manage: {}. On {host}, \
+                 \"docker rm -f {}\" removes them, and keeps their volumes",
+                Vec::from_iter(containers.keys().cloned()).join(", "),
+                Vec::from_iter(containers.values().cloned()).join(" ")
+            ),
             Self::VolumesHeld { volumes, kind } => {
                 write!(f, "the users of volume {volumes} are stopped for its {kind}")
             }

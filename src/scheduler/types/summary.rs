@@ -138,6 +138,10 @@ impl Summary {
         problems.extend(crate::primaries::problems(state).take(PROBLEMS_MAX / 2));
         problems.extend(homes_down(state).take(PROBLEMS_MAX / 4));
         problems.extend(full_disks(state).take(PROBLEMS_MAX / 2));
+        // These are warnings, but they hold names and ports, and so explain failures that could push them out.
+        let up = state.hosts.iter().filter(|(name, _)| state.standing(name) == Standing::Up);
+        let former = up.filter_map(|(name, host)| host.former_problem(name));
+        problems.extend(former.take(PROBLEMS_MAX / 4));
         for (project, progress) in &state.progress {
             summary.unplaced += progress.unplaced_count;
             problems.extend(of_planner(project, progress).take(PROBLEMS_MAX));

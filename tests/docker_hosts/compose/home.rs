@@ -1,6 +1,7 @@
 //! A project stays at home, moves to another home host with its data, and waits when that one is lost.
 
 use super::fleet::{NO_RESOLVER, Project, running, start_cluster};
+use super::rejoin;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 
 const APP: &str = "
@@ -164,6 +165,7 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
         &["/srv/shared would exist twice", "project other"],
     );
 
+    let old = rejoin::fill_host(h1, h2);
     h2.power_off();
     h1.wait_for_success("portolan node rm h2", seconds(60));
     app.fails("compose up -d", &["\"portolan compose home h1\""]);
@@ -174,4 +176,6 @@ fn a_project_takes_its_data_to_another_home_host_and_never_starts_without_it() {
     assert_eq!(running(&[h1], "db").len(), 0);
     app.shell("mv saved pgdata; portolan volume forget -yes app_data; compose home h1");
     assert_eq!(app.shell("compose exec -T db cat /folder/sub/row").stdout, "a");
+
+    rejoin::no_container_runs_unseen(&old, h2);
 }

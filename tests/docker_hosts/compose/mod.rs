@@ -27,6 +27,7 @@ mod power_cut;
 mod processors;
 mod proxy;
 mod reading_token;
+mod rejoin;
 mod rights;
 mod rotation;
 mod scripts;

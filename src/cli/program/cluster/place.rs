@@ -139,7 +139,8 @@ impl Place {
             bail!(
                 "This host is set up for a cluster already, with the key and the address in {}. To start \
                  over, {stop}run this and then repeat the command:\n\n  {}\n\n\
-                 {lost} Containers register again; those on networks need a restart.",
+                 {lost} Containers register again; those on networks need a restart. Those of projects are replaced if \
+                 the host joins their cluster again, and otherwise \"portolan status\" lists them.",
                 file.display(),
                 self.start_over(&data.unwrap_or_default()),
             );

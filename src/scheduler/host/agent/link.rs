@@ -135,6 +135,7 @@ impl HostAgent {
             () = Box::pin(self.stay_linked(&desired, &observed, &standby, &mut has_lease)) => {}
             never = Box::pin(self.post_samples(&*runtime, &standby, desired.subscribe())) => match never {},
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
+            never = Box::pin(self.remove_former_containers(&*runtime, observed.subscribe())) => match never {},
             never = Box::pin(runtime.check_roles()) => match never {},
             never = Box::pin(runtime.keep_left_behind()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},

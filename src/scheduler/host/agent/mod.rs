@@ -8,10 +8,11 @@
 //!
 //! `projects` says which projects have to be compared, and `removed` which containers a user has removed for good.
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
-//! `handover` makes a primary give up its role.
+//! `handover` makes a primary give up its role, and `former` removes what an earlier agent of this host has left.
 //!
 //! Without the store, the containers are left alone. Only a singleton is stopped then.
 
+mod former;
 mod handover;
 mod images;
 mod last_lines;

@@ -20,7 +20,7 @@ use super::luggage::{bring_back, with_luggage};
 use super::observe::{Observed, anonymous_volumes, label};
 use super::request::Findings;
 use super::runtime::Docker;
-use super::{bindings, request, standby};
+use super::{bindings, former, request, standby};
 use crate::runtime::{Creation, RuntimeError};
 
 /// How long a new network of the cluster may take to appear in the Engine.
@@ -184,22 +184,30 @@ impl Docker {
         let names = [labels::PROJECT, labels::INSTANCE, labels::INCARNATION];
         let holder = engine.inspect(name).await?;
         let is_same = |found: &&ContainerInspectResponse| {
-            names.map(|name| label(found, name)) == identity.map(Some)
+            self.is_own(found) && names.map(|name| label(found, name)) == identity.map(Some)
         };
         if let Some(id) = holder.as_ref().filter(is_same).and_then(|found| found.id.clone()) {
             return Ok(id);
         }
-        let is_taken = is_conflict(&error) && holder.is_some_and(|found| !self.is_own(&found));
+        let holder = holder.filter(|found| is_conflict(&error) && !self.is_own(found));
         let error = failure(error);
         // Without an answer, the container may still appear.
         if matches!(error, RuntimeError::Failed(_)) {
             self.remove_files(identity, Vec::new()).await?;
         }
-        let why = format!(
-            "a container of another program, or from before the host has joined, has the name {name}; \
-             on that host, \"docker rename {name} {name}-old\" frees the name and keeps the container"
-        );
-        Err(if is_taken { RuntimeError::Failed(why) } else { error })
+        let Some(holder) = holder else { return Err(error) };
+        // Under another name, a container of an earlier agent would go on running, and keep its ports.
+        Err(RuntimeError::Failed(match former::describe(&holder, &self.options) {
+            Some(former) => format!(
+                "a container of an earlier agent has the name {name}; on that host, \"docker rm -f {}\" \
+                 removes it, and keeps its volumes",
+                former.id
+            ),
+            None => format!(
+                "a container of another program has the name {name}; on that host, \
+                 \"docker rename {name} {name}-old\" frees the name and keeps the container"
+            ),
+        }))
     }
 
     async fn find_image(&self, engine: &Engine, template: &Template) -> Result<Findings> {

@@ -5,16 +5,17 @@ use std::net::IpAddr;
 
 use bollard::models::{ContainerInspectResponse, ContainerSummaryStateEnum as State};
 use bollard::query_parameters::ListVolumesOptions;
+use engines::proxy;
 use fleet_types::{Port, labels};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use host_data::saved_logs::LogKeeper;
 use host_data::volumes::Pooled;
 
 use super::engine::{Engine, Result, ask};
-use super::observe;
 use super::observe::is_anonymous;
-use super::runtime::Docker;
+use super::runtime::{Docker, DockerOptions};
 use super::watch::INSPECTIONS_MAX;
+use super::{former, observe};
 use crate::runtime::Inventory;
 
 impl Docker {
@@ -31,7 +32,7 @@ impl Docker {
         let mut inventory = match cached {
             Some((inventory, read_at)) if read_at == changes => inventory,
             _ => {
-                let mut inventory = read(&engine, &self.options.node_id).await?;
+                let mut inventory = read(&engine, &self.options).await?;
                 if let Some(pool) = &self.options.pool {
                     inventory.standby = Some(Box::pin(pool.support()).await);
                 }
@@ -58,7 +59,7 @@ impl Docker {
     }
 }
 
-async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
+async fn read(engine: &Engine, options: &DockerOptions) -> Result<Inventory> {
     let (platform, capacity) = (engine.platform.clone(), engine.capacity);
     let mut inventory =
         Inventory { platform, capacity, takes_anonymous_volumes: true, ..Inventory::default() };
@@ -77,7 +78,7 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
     let mut inspections = Vec::new();
     for container in engine.list(None).await? {
         let all = container.labels.unwrap_or_default();
-        if all.get(labels::NODE).is_some_and(|id| id == node) {
+        if all.get(labels::NODE).is_some_and(|id| *id == options.node_id) {
             continue;
         }
         if let Some((project, service)) = labels::compose_service(&all) {
@@ -87,16 +88,21 @@ async fn read(engine: &Engine, node: &str) -> Result<Inventory> {
         }
         // A container in a loop of restarts keeps its ports, so that the inventory stays the same.
         let has_ports = container.ports.iter().flatten().any(|port| port.public_port.is_some());
-        if has_ports || container.state == Some(State::RESTARTING) {
+        let holds_ports = has_ports || container.state == Some(State::RESTARTING);
+        if holds_ports || all.contains_key(labels::NODE) || all.contains_key(proxy::LABEL) {
             let id = container.id.unwrap_or_default();
-            inspections.push(async move { engine.inspect(&id).await });
+            inspections.push(async move {
+                engine.inspect(&id).await.map(|found| Some((found?, holds_ports)))
+            });
         }
     }
     let found: Vec<_> = stream::iter(inspections).buffered(INSPECTIONS_MAX).try_collect().await?;
+    let found = found.iter().flatten();
+    inventory.former_containers =
+        former::among(found.clone().map(|(container, _)| container), options);
     let ports = found
-        .iter()
-        .flatten()
-        .map(|container| (observe::name(container).to_owned(), fixed_ports(container)));
+        .filter(|(_, holds_ports)| *holds_ports)
+        .map(|(container, _)| (observe::name(container).to_owned(), fixed_ports(container)));
     inventory.foreign_ports = ports.filter(|(_, ports)| !ports.is_empty()).collect();
     Ok(inventory)
 }

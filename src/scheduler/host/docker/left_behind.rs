@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::engine::Result;
 use super::luggage::park;
 use super::runtime::Docker;
-use crate::runtime::{Runtime as _, RuntimeError};
+use crate::runtime::{Container, Runtime as _, RuntimeError};
 
 /// The folder of the notes. Each has the name of its volume.
 const FOLDER: &str = "left-behind";
@@ -67,10 +67,27 @@ impl Docker {
 
     /// Removes a container that the leader has given up, and keeps the content of its anonymous volumes in sight.
     pub(super) async fn remove_and_keep_content(&self, id: &str) -> Result {
-        let notes = self.notes_for(id);
-        if notes.is_empty() {
-            return self.remove(id, false).await;
+        let (container, volumes) = self.volumes_with_content(id).unwrap_or_default();
+        self.keep_content_of(&container, volumes, self.remove(id, false)).await
+    }
+
+    /// Runs the `removal` of a container, and keeps the content of these volumes, which are listed by their paths in it.
+    pub(super) async fn keep_content_of(
+        &self,
+        container: &Container,
+        volumes: BTreeMap<String, String>,
+        removal: impl Future<Output = Result>,
+    ) -> Result {
+        if volumes.is_empty() {
+            return removal.await;
         }
+
+        let notes = volumes.into_iter().map(|(target, volume)| {
+            let project = container.project.clone();
+            let instance = container.instance.clone();
+            (volume, Note { project, instance, id: container.report.id.clone(), target })
+        });
+        let notes: Notes = notes.collect();
 
         let _turn = self.leaving_behind.lock().await;
         let folder = self.left_behind_folder();
@@ -83,23 +100,18 @@ impl Docker {
         for name in &names {
             drop(park(vec![name]).await);
         }
-        let removed = self.remove(id, false).await;
+        let removed = removal.await;
         // The next attempt logs a problem that lasts.
         drop(Box::pin(self.follow_notes()).await);
         removed
     }
 
-    /// A note for each volume of a container that may have content.
-    fn notes_for(&self, id: &str) -> Notes {
+    /// A container, with those of its volumes that may have content.
+    fn volumes_with_content(&self, id: &str) -> Option<(Container, BTreeMap<String, String>)> {
         let cache = self.cache.lock();
-        let Some(known) = cache.containers.get(id) else { return Notes::new() };
+        let container = cache.containers.get(id)?.container.clone();
         let volumes = cache.contents.of(id).into_iter().filter(|(_, volume)| !volume.is_empty);
-        let notes = volumes.map(|(target, volume)| {
-            let project = known.container.project.clone();
-            let instance = known.container.instance.clone();
-            (volume.name, Note { project, instance, id: id.to_owned(), target })
-        });
-        notes.collect()
+        Some((container, volumes.map(|(target, volume)| (target, volume.name)).collect()))
     }
 
     pub(super) async fn retry_left_behind(&self) -> Infallible {

@@ -11,6 +11,7 @@
 //! `bindings` has the addresses of published ports. `store_ports` opens the port of `x-store`, and `dial` connects to a port.
 //! `roles` checks which copies are primaries: `role_probe` runs the test, and `role_state` interprets its results.
 //! `standby` puts the containers of a project with `x-standby` on its data in the pool. `anonymous` watches which volumes are empty.
+//! `former` finds and removes the containers of an earlier agent.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -23,6 +24,7 @@ mod deliver;
 mod dial;
 mod engine;
 mod files;
+mod former;
 mod hooks;
 mod inventory;
 mod leave;

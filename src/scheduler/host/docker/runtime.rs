@@ -89,6 +89,10 @@ pub struct DockerOptions {
     pub engine_runs: Option<fn() -> bool>,
     /// For how long nothing must have needed an image until it is removed. With `None`, none is.
     pub image_delay: Option<Duration>,
+    /// Whether the containers of other agents on this Engine count as those of an earlier one.
+    pub finds_former_containers: bool,
+    /// The folder of this agent's ingress proxy.
+    pub proxy_folder: PathBuf,
 }
 
 /// The Docker Engine of this host, at `DOCKER_HOST` or at Docker's default socket.
@@ -112,8 +116,8 @@ impl Docker {
     pub fn new(options: DockerOptions) -> Self {
         let (wake, connecting, refreshing, disk, meter, sweeper) = Default::default();
         Self {
+            cache: Mutex::new(Cache::new(options.node_id.clone())),
             options,
-            cache: Mutex::new(Cache::new()),
             wake,
             connecting,
             refreshing,
@@ -124,12 +128,8 @@ impl Docker {
         }
     }
 
-    /// `docker commit` passes the labels on to other containers, which have another name and image.
     pub(super) fn is_own(&self, found: &ContainerInspectResponse) -> bool {
-        let has_name = |name: &str| observe::name(found).ends_with(name);
-        label(found, labels::NODE) == Some(&self.options.node_id)
-            && (label(found, labels::INSTANCE).is_some_and(has_name)
-                || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref())
+        label(found, labels::NODE) == Some(&self.options.node_id) && is_of_scheduler(found)
     }
 
     /// Inspects a container that the scheduler may touch. Returns `None` if it is gone.
@@ -511,6 +511,10 @@ impl Runtime for Docker {
         Box::pin(self.park_and_remove(id, &luggage.volumes)).await
     }
 
+    async fn remove_former(&self, id: &str) -> Result {
+        Box::pin(self.stop_and_remove_former(id)).await
+    }
+
     async fn keep_left_behind(&self) -> std::convert::Infallible {
         self.retry_left_behind().await
     }
@@ -535,6 +539,12 @@ impl Runtime for Docker {
     async fn take_over(&self, project: &str) -> Result<Vec<Container>> {
         Box::pin(self.stop_compose(project)).await
     }
+}
+
+/// `docker commit` passes the labels on to other containers, which have another name and image.
+pub(super) fn is_of_scheduler(found: &ContainerInspectResponse) -> bool {
+    label(found, labels::INSTANCE).is_some_and(|name| observe::name(found).ends_with(name))
+        || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref()
 }
 
 fn is_running(container: &ContainerInspectResponse) -> bool {

@@ -68,6 +68,7 @@ struct Connection {
 
 /// What is known of the Engine.
 pub(super) struct Cache {
+    node_id: String,
     connection: Option<Connection>,
     /// The scheduler's containers, by id.
     pub(super) containers: BTreeMap<String, Observed>,
@@ -112,8 +113,9 @@ impl Cache {
         self.mark(id);
     }
 
-    pub(super) fn new() -> Self {
+    pub(super) fn new(node_id: String) -> Self {
         Self {
+            node_id,
             connection: None,
             containers: BTreeMap::new(),
             is_complete: false,
@@ -175,7 +177,8 @@ impl Cache {
             let actor = event.actor.unwrap_or_default();
             let attributes = actor.attributes.unwrap_or_default();
             let is_own = event.typ == Some(EventMessageTypeEnum::CONTAINER)
-                && attributes.contains_key(labels::INSTANCE);
+                && attributes.contains_key(labels::INSTANCE)
+                && attributes.get(labels::NODE) == Some(&self.node_id);
             match actor.id {
                 Some(id) if is_own => {
                     self.mark(&id);

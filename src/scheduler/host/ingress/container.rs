@@ -23,7 +23,7 @@ use bollard::query_parameters::{
     CreateContainerOptions, KillContainerOptions, LogsOptions, RemoveContainerOptions,
 };
 use engines::found;
-use engines::proxy::CONTAINER as NAME;
+use engines::proxy::{CONTAINER as NAME, LABEL};
 use futures::StreamExt as _;
 use ipnet::IpNet;
 use serde_json::{Value, json};
@@ -39,8 +39,6 @@ pub const HTTPS_PORT: u16 = 443;
 /// The container that prints the version of Caddy, and how long it may take for that.
 const VERSION_CONTAINER: &str = "portolan-caddy-version";
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Its value is the folder, so that no other agent on this Engine touches the container.
-const LABEL: &str = "portolan.ingress";
 
 /// Why an entry host doesn't serve. Each text continues "the entry host h1".
 #[derive(Debug, thiserror::Error)]

@@ -6,6 +6,7 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
 use super::copy_data::CopyData;
+use super::former::FormerContainer;
 use super::placement::Port;
 use crate::problem::Problem;
 
@@ -44,6 +45,9 @@ pub struct Host {
     pub foreign_ports: BTreeMap<String, Vec<Port>>,
     /// The projects that Docker Compose runs here, each with the services of its containers by name.
     pub foreign_projects: BTreeMap<String, BTreeMap<String, String>>,
+    /// The first containers that an earlier agent has left here, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_containers: BTreeMap<String, FormerContainer>,
     /// Why it doesn't forward the published ports of services, by `PROJECT:SERVICE`.
     pub closed_ports: netspec::PortProblems,
     /// The published ports that it has looked at, by `PROJECT:SERVICE`. `None` if it forwards no ports, or

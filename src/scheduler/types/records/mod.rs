@@ -30,6 +30,7 @@ mod assignment;
 mod copy_data;
 mod copy_volumes;
 mod data_home;
+mod former;
 mod host;
 mod instance;
 mod placement;
@@ -44,6 +45,7 @@ pub use assignment::{Assignment, Exit, FailedHook, Health, Phase, Progress, Repo
 pub use copy_data::{Comeback, CopyData, DataOfCopies};
 pub use copy_volumes::{SLOT, VolumePattern};
 pub use data_home::DataHome;
+pub use former::FormerContainer;
 pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, OwnData, Placement, Port};
