@@ -213,6 +213,7 @@ fn write_folders(laptop: &Laptop) {
         ("override/compose.yaml", "x-context: production"),
         ("override/compose.override.yaml", STAGING),
         ("listed/compose.yaml", PLAIN),
+        ("listed/db/README", ""),
         ("listed/staging.yaml", "x-context: staging"),
         ("listed/.env", "COMPOSE_FILE=compose.yaml:staging.yaml"),
         ("variable/compose.yaml", "x-context: ${STAGE}"),
@@ -265,6 +266,7 @@ async fn all_kinds_of_commands_for_a_project_find_the_same_cluster() {
         ("broken", "{}", Nowhere, unknown),
         ("broken-list", "{}", Nowhere, unknown),
         ("latin", "{}", Nowhere, unknown),
+        ("listed/db", "{}", Nowhere, unknown),
         ("plain", "COMPOSE_FILE=compose.yaml:stagign.yaml {}", Nowhere, unknown),
         // The user has chosen.
         ("shop", "{} --context production", Production, ""),
@@ -303,6 +305,12 @@ async fn commands_for_the_cluster_mention_x_context_only_where_it_differs() {
         ("shop", "node ls", Production, Some("add --context staging")),
         ("shop", "cluster reboot", Nowhere, Some("add PORTOLAN_CONTEXT=staging")),
         ("shop", "node ls --context production", Production, None),
+        (
+            "shop",
+            "PORTOLAN_HOST=unix://$HOME/production backup restore --yes db",
+            Production,
+            Some("PORTOLAN_HOST overrides"),
+        ),
         ("plain", "node ls", Production, None),
         ("alias", "node ls", Production, None),
         ("alias", "node drain h1", Production, None),

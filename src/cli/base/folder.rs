@@ -62,19 +62,40 @@ impl<'a> Line<'a> {
 pub(crate) fn is_overridden(context: Option<&str>, address: Option<&str>) -> bool {
     context.is_some()
         || address.is_some_and(|address| !address.is_empty())
-        || context_environment().host.is_some()
-        || environment().http_addr.is_some()
+        || overriding_variable().is_some()
+}
+
+fn overriding_variable() -> Option<&'static str> {
+    if context_environment().host.is_some() {
+        Some("PORTOLAN_HOST")
+    } else {
+        environment().http_addr.as_ref().map(|_| "CONSUL_HTTP_ADDR")
+    }
 }
 
 /// The context that a command has to use because of the current folder. `None` leaves the command as it is.
 pub(crate) fn context_for(line: &Line<'_>, console: &mut Console<'_>) -> Result<Option<String>> {
     let path = &line.path;
     let scope = scope_of(path).with_context(|| format!("\"{path}\" has no row in scopes.rs"))?;
-    if scope == Scope::Local || is_overridden(line.value("context"), line.value("http_addr")) {
+    let has_flag = line.value("context").is_some()
+        || line.value("http_addr").is_some_and(|address| !address.is_empty());
+    if scope == Scope::Local || has_flag {
         return Ok(None);
     }
     // A folder that was deleted names no cluster.
     let Ok(options) = options_here() else { return Ok(None) };
+
+    // A variable may have been exported long ago, for another cluster.
+    if let Some(variable) = overriding_variable() {
+        if matches!(scope, Scope::Project | Scope::AllProjects)
+            && let Ok(Some(named)) = named_context(&options)
+        {
+            console.print_error(format_args!(
+                "Warning: {variable} overrides this folder's {KEY}, {named}."
+            ))?;
+        }
+        return Ok(None);
+    }
 
     match scope {
         Scope::Project => follow(&options, console),
@@ -160,7 +181,31 @@ fn named_context(options: &Options) -> Result<Option<String>> {
         Some(name) => Ok(Some(name)),
         None if Contexts::load()?.is_empty() => Ok(None),
         // The key may be in a file that can't be read.
-        None => compose::check_readable(options).map(|()| None).map_err(unknown),
+        None => {
+            compose::check_readable(options).map_err(unknown)?;
+            check_parent(options).map(|()| None)
+        }
+    }
+}
+
+/// Fails in a subfolder of a project whose `.env` chooses the file with the key. As with Docker Compose, that `COMPOSE_FILE`
+/// counts only in the project's own folder.
+fn check_parent(options: &Options) -> Result<()> {
+    let is_searched = options.files.is_empty()
+        && options.project_directory.is_none()
+        && !options.environment.contains_key("COMPOSE_FILE");
+    let Ok(folder) = compose::project_folder(options) else { return Ok(()) };
+    if !is_searched || folder == options.current_dir || !options.current_dir.starts_with(&folder) {
+        return Ok(());
+    }
+
+    let above = Options { current_dir: folder.clone(), ..options.clone() };
+    match compose::extension_text(&above, KEY) {
+        Ok(None) => Ok(()),
+        _ => bail!(
+            "The project's {KEY} is unknown in this subfolder. Run the command in {}, or choose a cluster with --context",
+            folder.display()
+        ),
     }
 }
 
