@@ -23,6 +23,8 @@ enum Needed {
     Only(&'static [&'static str]),
     /// All fields but these.
     AllBut(&'static [&'static str]),
+    /// All of it, unless it has this field. Then nothing.
+    Without(&'static str),
 }
 
 /// A kind of record. A name that ends with a slash stands for all keys below it.
@@ -82,8 +84,11 @@ const OF_OTHERS: &[Exception] = &[
     ("traffic/relay/", Needed::Nothing),
     ("traffic/report/", Needed::Nothing),
     // Source: `acl::records`.
+    ("acl/epoch", Needed::Nothing),
     ("acl/seen/", Needed::Nothing),
     ("acl/survey", Needed::Nothing),
+    ("acl/token/", Needed::Without("auth_method")), // a workload logs in again
+    ("acl/version", Needed::Nothing),
     // The other side announces these. Source: `datacenters::records`.
     ("datacenters/link/", Needed::AllBut(&["directory", "ranks", "dismissed"])),
 ];
@@ -122,6 +127,13 @@ fn hash(key: &str, record: &Raw) -> Option<u64> {
     let selected = match exception(key) {
         None => None,
         Some(Needed::Nothing) => return None,
+        Some(Needed::Without(field)) => {
+            let fields = serde_json::from_slice::<Map<String, Value>>(&record.0);
+            if fields.is_ok_and(|fields| fields.contains_key(field)) {
+                return None;
+            }
+            None
+        }
         Some(Needed::Only(names)) => select(record, |name| names.contains(&name)),
         Some(Needed::AllBut(names)) => select(record, |name| !names.contains(&name)),
     };
@@ -217,6 +229,17 @@ mod tests {
             "traffic/report/h1",
         ] {
             assert_eq!(text_of(key, &Raw::of(&1)), Fingerprint::default().text(), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_login_causes_no_backup() {
+        for key in ["acl/token/1", "acl/epoch", "acl/version"] {
+            assert_eq!(
+                text_of(key, &Raw::of(&json!({"auth_method": "github"}))),
+                Fingerprint::default().text(),
+                "{key}"
+            );
         }
     }
 
