@@ -236,7 +236,7 @@ impl<'a> Story<'a> {
 
         // The source may have a route for this name by now.
         h3.wait_for_success(
-            "portolan ingress dns ls | grep 'dns prune failing.fleet.test'",
+            "portolan ingress dns ls | grep 'failing.fleet.test.*no route'",
             seconds(30),
         );
         assert_ne!(self.dns.records("failing.fleet.test A"), [""; 0]);
