@@ -52,6 +52,7 @@ impl Outcomes {
             Some(Followed { tracker, began, .. }) if *tracker.expectation() == expectation => {
                 (tracker, began)
             }
+            _ if of_command.is_none() => (OutcomeTracker::of_proof(expectation), now),
             // Both times are rounded, so up to a second less may have passed.
             _ => {
                 let waited = Duration::from_secs(state.now.saturating_sub(since + 1));
@@ -185,10 +186,8 @@ mod tests {
         assert!(outcomes.0.is_empty());
     }
 
-    #[test]
-    fn a_version_is_followed_beyond_its_outcome_until_it_has_run_well() {
-        let (mut outcomes, mut state, now) =
-            (Outcomes::default(), deployed(None), base::time::now());
+    fn with_one_replica() -> State {
+        let mut state = deployed(None);
         let project = state.projects.get_mut("shop").unwrap();
         project.services.entry("web".to_owned()).or_default();
         let mut instance = Instance { wanted: Wanted::Run, ..Instance::default() };
@@ -197,7 +196,43 @@ mod tests {
         assignment.or_default().instances.insert("web-1".to_owned(), instance);
         state.hosts.entry("h1".to_owned()).or_default();
         state.live.insert("h1".to_owned());
+        state
+    }
 
+    fn note_report(state: &mut State, report: Report) {
+        let status = state.statuses.entry("shop".into()).or_default().entry("h1".into());
+        status.or_default().reports.insert("web-1".to_owned(), report);
+    }
+
+    #[test]
+    fn a_program_that_keeps_crashing_after_a_few_seconds_has_not_run_well() {
+        let (mut outcomes, mut state, began) =
+            (Outcomes::default(), with_one_replica(), base::time::now());
+        for (seconds, run, ran_well_at) in [
+            (0, "a", None),
+            (0, "a", None),
+            (1, "a", None),
+            (5, "a", None),
+            (6, "b", None),
+            (15, "b", None),
+            (16, "b", Some(2)),
+        ] {
+            note_report(
+                &mut state,
+                Report { phase: Phase::Running, started_at: run.to_owned(), ..Report::default() },
+            );
+            round(&mut outcomes, &mut state, false, began + Duration::from_secs(seconds));
+            assert_eq!(
+                state.projects["shop"].history[0].ran_well_at, ran_well_at,
+                "after {seconds} s"
+            );
+        }
+    }
+
+    #[test]
+    fn a_version_is_followed_beyond_its_outcome_until_it_has_run_well() {
+        let (mut outcomes, mut state, now) =
+            (Outcomes::default(), with_one_replica(), base::time::now());
         for (health, is_written, ran_well_at) in [
             (Health::Starting, true, None),
             (Health::Unhealthy, false, None),
@@ -206,8 +241,7 @@ mod tests {
         ] {
             let report =
                 Report { phase: Phase::Running, health: Some(health), ..Report::default() };
-            let status = state.statuses.entry("shop".into()).or_default().entry("h1".into());
-            status.or_default().reports.insert("web-1".to_owned(), report);
+            note_report(&mut state, report);
             assert_eq!(round(&mut outcomes, &mut state, false, now), (is_written, false));
             assert_eq!(state.projects["shop"].history[0].ran_well_at, ran_well_at, "{health:?}");
         }

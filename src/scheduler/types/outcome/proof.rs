@@ -59,11 +59,15 @@ impl Project {
         (!proof.services.is_empty()).then_some(proof)
     }
 
-    /// Whether a command that has met this expectation has seen all changes of the newest version work.
+    /// Whether a command that has met this expectation has seen the whole newest version work. A service that it has left
+    /// out may be broken since an earlier version.
     pub(super) fn is_proved_by(&self, expectation: &Expectation) -> bool {
-        let changes = self.history.last().into_iter().flat_map(|version| version.changes.keys());
-        let mut changed = changes.filter(|name| self.services.contains_key(*name));
-        expectation.needs_health && changed.all(|name| expectation.starts(self, name))
+        let changes = self.history.last().map(|version| &version.changes);
+        let mut needed = self.services.iter().filter(|(name, service)| {
+            let runs = service.goal == Goal::Running && service.one_off_of.is_none();
+            runs || changes.is_some_and(|all| all.contains_key(*name))
+        });
+        expectation.needs_health && needed.all(|(name, _)| expectation.starts(self, name))
     }
 
     /// Notes that the newest version runs well, unless it counts as failed.

@@ -15,6 +15,9 @@ use crate::records::Phase;
 /// How long a container without a health check must have run to count as healthy. A program that fails at its
 /// start runs for a moment too.
 const PROBATION: Duration = Duration::from_millis(500);
+/// The same for the proof that a version runs well, for which nobody waits. A program that crashes after a few seconds must
+/// not pass it.
+const PROOF_PROBATION: Duration = Duration::from_secs(10);
 
 /// How a command has ended. The names of the variants and fields are a stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +75,8 @@ pub struct OutcomeTracker {
     runs: BTreeMap<(String, String), Duration>,
     /// The runs that had lasted for long enough before the command.
     proven: BTreeSet<(String, String)>,
+    /// How long that is.
+    probation: Duration,
     /// When the newest of the other runs has lasted for long enough.
     probation_end: Duration,
     /// Whether the last observation has met the expectation.
@@ -93,16 +98,22 @@ impl OutcomeTracker {
             waited,
             runs: BTreeMap::new(),
             proven: BTreeSet::new(),
+            probation: PROBATION,
             probation_end: Duration::ZERO,
             is_met: false,
         }
+    }
+
+    /// A tracker for [`Project::missing_proof`](crate::Project::missing_proof).
+    pub fn of_proof(expectation: Expectation) -> Self {
+        Self { probation: PROOF_PROBATION, ..Self::new(expectation) }
     }
 
     /// Spares the containers their probation that have run for long enough already, so that an unchanged `up --wait`
     /// ends at once. This compares `wall_millis` with the clocks of the hosts. So call it before the command starts
     /// any container, to which a wrong clock then does no harm.
     pub fn note_earlier_runs(&mut self, seen: &Observation<'_>, wall_millis: u64) {
-        let latest = Duration::from_millis(wall_millis).saturating_sub(PROBATION);
+        let latest = Duration::from_millis(wall_millis).saturating_sub(self.probation);
         for report in self.expectation.containers(seen).map(|container| container.report) {
             let started_at = report.started_at.parse::<Timestamp>();
             if started_at.is_ok_and(|time| time.as_duration().unsigned_abs() <= latest) {
@@ -132,7 +143,7 @@ impl OutcomeTracker {
                 .map(|report| (report.id.clone(), report.started_at.clone()))
                 .filter(|run| !self.proven.contains(run));
             self.runs = keep_times(&self.runs, runs, now);
-            let ends = self.runs.values().map(|since| *since + PROBATION);
+            let ends = self.runs.values().map(|since| *since + self.probation);
             self.probation_end = ends.fold(self.probation_end, Duration::max);
         }
         self.is_met = self.obstacles.is_empty() && self.expectation.is_met(seen);
