@@ -261,7 +261,16 @@ impl Launch<'_> {
         if ending.code == DONE && !matches!(style, ProgressStyle::Quiet | ProgressStyle::Json) {
             peers::print_spread(snapshot.stored.as_ref(), view, console)?;
             print_strays(snapshot.stored.as_ref(), view, console)?;
-            print_addresses(view, &await_dns(fleet, view).await, project, console)?;
+            let names = await_dns(fleet, view).await;
+            print_addresses(view, &names, project, console)?;
+            // Without the flags of this command, the folder's files may name another cluster.
+            if names.values().any(|name| name.conflict.is_some())
+                && let Some(context) = invocation.bound_target()?.context_name()?
+            {
+                console.print_error(shown(&format!(
+                    "Add --context {context} to \"portolan ingress dns take\"."
+                )))?;
+            }
             print_new_risks(snapshot, &project.name, console).await?;
         }
         Ok(ending)

@@ -83,6 +83,8 @@ impl Take {
                 )?;
             }
             send(&api, RecordChange::Take { name: name.clone(), from }).await?;
+        } else if present.problem.is_some() {
+            bail!("Nothing has changed. {}", shown(&present.advice(&name)));
         } else if !present.is_kept {
             let why = present.alias.as_ref().map_or_else(
                 || "add its zone with \"portolan ingress dns add --addresses\"".to_owned(),
@@ -121,12 +123,17 @@ impl Prune {
             names = unused.map(|record| record.name.clone()).collect();
             if names.is_empty() {
                 return console.print("There is no DNS record without a route.").map(|()| DONE);
-            } else if !self.yes {
-                let listed = Vec::from_iter(names.clone()).join(", ");
-                confirm(&shown(&format!("Delete the DNS records of {listed}?")), console)?;
             }
         }
         records.retain(|record| names.contains(&record.name));
+
+        // After a restore, the records are those of the source, which may have a route for the name by now.
+        let deleted = records.iter().filter(|record| record.state == RecordState::NoRoute);
+        let listed: Vec<_> =
+            deleted.map(|record| format!("{} ({})", record.name, record.address)).collect();
+        if !self.yes && !listed.is_empty() {
+            confirm(&shown(&format!("Delete the DNS records of {}?", listed.join(", "))), console)?;
+        }
 
         send(&api, RecordChange::Prune(names)).await?;
         let view =

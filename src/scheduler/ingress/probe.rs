@@ -199,7 +199,7 @@ impl Probe {
                     format!("another cluster answers for {name} at {address}, which should be the address of {host}")
                 }
                 (None, Answer::OtherCluster) => {
-                    format!("DNS points {name} at {address}, where another cluster answers; point it at {cure}")
+                    format!("DNS points {name} at {address}, where another cluster answers")
                 }
                 (Some(host), Answer::Nothing) => {
                     format!("port 80 of {host} ({address}) is closed, and DNS points {name} at it")

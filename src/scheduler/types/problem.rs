@@ -400,7 +400,7 @@ impl fmt::Display for IngressProblem {
                 write!(f, "the DNS record of {name} leads to {address}, which no host of this cluster has any more")?;
                 match state {
                     RecordState::InUse => f.write_str("; it is replaced once the site works at an entry host"),
-                    RecordState::NoRoute => write!(f, "; \"portolan ingress dns prune {name}\" deletes it"),
+                    RecordState::NoRoute => write!(f, "; unless another cluster serves the name there, \"portolan ingress dns prune {name}\" deletes it"),
                     RecordState::Unmanaged => {
                         write!(f, "; delete it at your DNS provider, and then run \"portolan ingress dns prune {name}\"")
                     }

@@ -172,9 +172,9 @@ impl<'a> Story<'a> {
         );
         tls.shell("compose down -t 0");
         tls.wait_for("portolan ingress dns ls | grep 'unseen.fleet.test.*no route'", seconds(30));
-        tls.fails("portolan ingress dns prune", &["Nothing has changed"]);
+        tls.fails("portolan ingress dns prune unseen.fleet.test", &["Nothing has changed"]);
         assert!(
-            tls.shell("portolan ingress dns prune unseen.fleet.test")
+            tls.shell("portolan ingress dns prune -y unseen.fleet.test")
                 .contains("Deleted the record")
         );
         assert_eq!(self.dns.records("unseen.fleet.test ANY"), [""; 0]);
@@ -240,12 +240,10 @@ impl<'a> Story<'a> {
             seconds(30),
         );
         assert_ne!(self.dns.records("failing.fleet.test A"), [""; 0]);
-        h3.run("portolan ingress dns prune failing.fleet.test");
+        h3.run("portolan ingress dns prune -y failing.fleet.test");
         self.await_addresses("failing", &[]);
 
-        for problem in
-            ["where another cluster answers", "restored from a backup of this one, keeps the name"]
-        {
+        for problem in ["where another cluster answers", "was restored from a backup"] {
             self.shop
                 .wait_for(&format!("(portolan status || true) | grep '{problem}'"), seconds(120));
         }

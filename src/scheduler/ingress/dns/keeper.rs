@@ -70,10 +70,13 @@ struct Watched {
 
 /// A change of any of these ends the pause of a name, and makes its comparison due.
 #[derive(PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a reason of its own")]
 struct Occasion {
     has_route: bool,
     consent: Option<Conflict>,
     is_pruned: bool,
+    /// Whether the probe of the name fails. Another cluster may have taken it.
+    is_suspect: bool,
     /// Whether the name has no route, and its records hide a wildcard that this cluster keeps.
     hides_own_wildcard: bool,
     /// The addresses that have to leave even as the last ones.
@@ -196,6 +199,8 @@ impl Keeper {
             has_route: site.is_some(),
             consent: entrance.consent.clone(),
             is_pruned: entrance.is_pruned,
+            // If all names fail at once, the cause is a host, and the failover needs the provider's requests.
+            is_suspect: round.is_suspect(name) && round.slowdown == 1,
             hides_own_wildcard: site.is_none() && round.has_records(&wildcard_of(name)),
             strangers,
         };
@@ -263,9 +268,12 @@ impl Round<'_> {
             && entrance.is_some_and(|entrance| !entrance.published.is_empty())
     }
 
+    fn is_suspect(&self, name: &str) -> bool {
+        self.state.ingress.names.get(name).is_some_and(|record| record.finding.is_some())
+    }
+
     fn interval(&self, name: &str) -> Duration {
-        let record = self.state.ingress.names.get(name);
-        if record.is_some_and(|record| record.finding.is_some()) {
+        if self.is_suspect(name) {
             SUSPECT_INTERVAL.saturating_mul(self.slowdown).min(COMPARE_INTERVAL)
         } else {
             COMPARE_INTERVAL

@@ -275,8 +275,8 @@ fn find_conflict(
     wish: &Wish,
 ) -> Option<Conflict> {
     if let Some(rival) = marks.strongest_rival() {
-        let is_successor = rival.account == claimant.owner.account && rival.rank > marks.rank;
-        return Some(Conflict::Cluster { owner: rival.cluster, is_successor });
+        let is_related = rival.account == claimant.owner.account;
+        return Some(Conflict::Cluster { owner: rival.cluster, is_related });
     }
 
     // Beside a mark, a record that was added by hand is in the way only if it would stay when one of our hosts dies.

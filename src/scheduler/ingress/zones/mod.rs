@@ -15,9 +15,11 @@ mod program;
 mod proof;
 mod rfc2136;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod wire;
 
 pub(crate) use editor::{Data, Editor, Record, ZoneError};
 pub(crate) use lookup::{Resolved, Resolver};
 pub(crate) use proof::{can_prove, locate_proof, publish_proof, remove_proof};
+#[cfg(test)]
+pub(crate) use tests::{cloudflare as cloudflare_mock, program as program_mock};

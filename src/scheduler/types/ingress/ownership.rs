@@ -63,8 +63,8 @@ pub enum Conflict {
     Cluster {
         /// Its id.
         owner: String,
-        /// Whether it has the same account, and so was restored from a backup of this cluster or of its source.
-        is_successor: bool,
+        /// Whether it has the same account, so that one of the two clusters comes from a backup.
+        is_related: bool,
     },
     /// The name has address records that no cluster has made.
     Records(BTreeSet<IpAddr>),
@@ -92,9 +92,9 @@ impl Conflict {
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Cluster { owner, is_successor: true } => write!(
+            Self::Cluster { owner, is_related: true } => write!(
                 f,
-                "another cluster (id {owner}), which was restored from a backup of this one, keeps the name"
+                "another cluster (id {owner}) keeps the name. One of the two clusters was restored from a backup, so their data may differ, and only one should run"
             ),
             Self::Cluster { owner, .. } => write!(f, "another cluster (id {owner}) keeps the name"),
             Self::Records(addresses) => {

@@ -180,7 +180,7 @@ fn a_cluster_that_has_lost_a_name_forgets_its_records_and_names_the_owner() {
     update.note_result(&mut entrance, &Plan { addresses: addresses(&[1]), ..Plan::default() }, NOW);
     assert_eq!((entrance.made.len(), entrance.published.len()), (1, 1));
 
-    let conflict = Some(Conflict::Cluster { owner: "00000002".to_owned(), is_successor: false });
+    let conflict = Some(Conflict::Cluster { owner: "00000002".to_owned(), is_related: false });
     update.note_result(&mut entrance, &Plan { conflict, ..Plan::default() }, NOW);
     assert_eq!((entrance.made.len(), entrance.published.len()), (0, 0));
     let advice = entrance.problem.unwrap();

@@ -152,8 +152,7 @@ fn only_an_address_that_works_is_added_and_the_last_one_stays() {
 #[test]
 fn a_name_of_somebody_else_is_left_alone() {
     let other = claimant("other", 2, 0);
-    let of_cluster =
-        |owner: &str| Conflict::Cluster { owner: owner.to_owned(), is_successor: false };
+    let of_cluster = |owner: &str| Conflict::Cluster { owner: owner.to_owned(), is_related: false };
     for (before, expected) in [
         (vec![by_hand(9)], Conflict::Records(addresses(&[9]))),
         (vec![by_hand(1)], Conflict::Records(addresses(&[1]))),
@@ -194,7 +193,7 @@ fn a_restored_cluster_supersedes_its_source_once_the_site_works_there() {
     let conflict = write(&mut records, &own(), &wish(&[1])).conflict;
     assert_eq!(
         conflict,
-        Some(Conflict::Cluster { owner: "00000002".to_owned(), is_successor: true })
+        Some(Conflict::Cluster { owner: "00000002".to_owned(), is_related: true })
     );
     assert_eq!(listed(&records), addresses(&[3, 9]));
 
@@ -219,7 +218,7 @@ fn a_hand_over_must_name_the_present_owner_and_ends_its_claim() {
     let former = write(&mut records, &other, &wish(&[8]));
     assert_eq!(
         former.conflict,
-        Some(Conflict::Cluster { owner: "00000001".to_owned(), is_successor: false })
+        Some(Conflict::Cluster { owner: "00000001".to_owned(), is_related: false })
     );
     assert_eq!(former.steps, []);
 }

@@ -11,8 +11,7 @@ use crate::dns::preview::preview;
 use crate::dns::survey::survey;
 use crate::dns::update::{renew_ttl, take_steps};
 use crate::tests::{project, route, servers};
-use crate::zones::Editor;
-use crate::zones::tests::{cloudflare, program};
+use crate::zones::{Editor, cloudflare_mock as cloudflare, program_mock as program};
 
 async fn write_as(zone: &Zone, claimant: &Claimant, wish: &Wish) -> Plan {
     let editor = Editor::open("a.test", zone).await.unwrap();
