@@ -166,15 +166,7 @@ impl Lead {
         if record.due_at(&settings.directory) <= now {
             if !is_crowded(&state.ingress.names, name, &settings.directory, now) {
                 self.tasks.start(Kind::Order, name, || {
-                    let http = if name.starts_with('*') || ready.is_empty() {
-                        HttpFallback::Impossible
-                    } else if settings.probes {
-                        let probe =
-                            Probe::new(state, (name, site), &self.server.name, Answers::default());
-                        HttpFallback::IfReached(Arc::new(probe))
-                    } else {
-                        HttpFallback::Untested
-                    };
+                    let http = http_fallback(state, settings, (name, site), &self.server.name);
                     order(Job { zones: state.ingress.zones.clone(), http, ..job() }).boxed()
                 });
             }
@@ -238,6 +230,26 @@ fn is_behind_wildcard(state: &State, name: &str, site: &Site) -> bool {
                 && entrance.unreached.is_empty()
                 && entrance.problem.is_none()
         }
+    }
+}
+
+fn http_fallback(
+    state: &State,
+    settings: &Settings,
+    (name, site): (&str, &Site),
+    leader: &str,
+) -> HttpFallback {
+    if name.starts_with('*') || ready(state, name, site).is_empty() {
+        HttpFallback::Impossible
+    } else if settings.probes {
+        HttpFallback::IfReached(Arc::new(Probe::new(
+            state,
+            (name, site),
+            leader,
+            Answers::default(),
+        )))
+    } else {
+        HttpFallback::Untested
     }
 }
 

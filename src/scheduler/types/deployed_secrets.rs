@@ -45,6 +45,12 @@ pub struct SecretUsers {
     pub outdated: BTreeSet<String>,
 }
 
+impl SecretUsers {
+    fn services_mut(&mut self, are_current: bool) -> &mut BTreeSet<String> {
+        if are_current { &mut self.current } else { &mut self.outdated }
+    }
+}
+
 impl SecretListing {
     /// Compares the stored secrets with the services of a project.
     pub fn of(stored: Secrets, project: &Project, blob: BlobById<'_, '_>) -> Self {
@@ -60,11 +66,7 @@ impl SecretListing {
                 for secret in version.names(&stored) {
                     let is_current = version.has_stored_value(secret, &stored);
                     let users = users.entry(secret.clone()).or_default();
-                    if is_current {
-                        users.current.insert(name.clone());
-                    } else {
-                        users.outdated.insert(name.clone());
-                    }
+                    users.services_mut(is_current).insert(name.clone());
                 }
             }
         }

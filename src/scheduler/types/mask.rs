@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use ipnet::IpNet;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::redact;
 use crate::saved_logs::{LogQuery, SavedLog};
@@ -47,7 +47,9 @@ impl Mask {
             for line in lines.filter(|line| line.len() >= MASKED_BYTES_MIN) {
                 let quoted = Value::from(String::from_utf8_lossy(line)).to_string();
                 for form in [line, &quoted.as_bytes()[1..quoted.len() - 1]] {
-                    pieces.extend(form.chunks_exact(PIECE_BYTES).map(<[u8]>::to_vec));
+                    pieces.extend(
+                        form.as_chunks::<PIECE_BYTES>().0.iter().map(|piece| piece.to_vec()),
+                    );
                     pieces.insert(form[form.len().saturating_sub(PIECE_BYTES)..].to_vec());
                 }
             }
@@ -100,9 +102,7 @@ impl Mask {
                         ("labels" | "headers" | "request_headers", Value::Object(pairs))
                             if is_free =>
                         {
-                            for value in pairs.values_mut().filter(|value| value.is_string()) {
-                                *value = "***".into();
-                            }
+                            hide_texts(pairs);
                         }
                         _ => {
                             let is_free = is_free || FREE_FIELDS.contains(&name.as_str());
@@ -126,6 +126,12 @@ impl Mask {
 
         let older = log.lines.len().saturating_sub(query.shown.unwrap_or(usize::MAX));
         log.lines.drain(..older);
+    }
+}
+
+fn hide_texts(pairs: &mut Map<String, Value>) {
+    for value in pairs.values_mut().filter(|value| value.is_string()) {
+        *value = "***".into();
     }
 }
 

@@ -19,7 +19,7 @@ use super::fleet::Project;
 use crate::docker_hosts::harness::{Host, seconds};
 
 /// `OLD` is deployed with a value that has been replaced since, and the cluster doesn't know `LOCAL`.
-const VAULT: &str = r#"
+const VAULT: &str = r"
 x-labels: &labels {auth: '${PASSWORD} ${LOCAL}'}
 services:
   cache:
@@ -41,7 +41,7 @@ services:
 secrets: {key: {external: true}}
 volumes: {data: {labels: *labels}}
 networks: {default: {labels: *labels}}
-"#;
+";
 /// How each value begins, also in Base64.
 const KNOWN: [&str; 2] = ["value-of-", "dmFsdWUtb2Yt"];
 const READER: &str = "55555555-5555-5555-5555-555555555555";
@@ -206,18 +206,21 @@ impl Walker {
             for name in names {
                 let path = format!("{}{name}", route.path);
                 for flags in ["", "&values&recurse&dry-run", "&users"] {
-                    let request = self.request(route.method, &format!("{path}?{focus}{flags}"));
-                    let body = if route.method == "GET" { "" } else { r#"{"rollback": 1}"# };
-                    let answer = request.body(body).send().await.expect(&path);
-
-                    // These have no end. One has the server's log, which is checked as a whole.
-                    let is_endless = path.ends_with("/monitor") || path.ends_with("/stream");
-                    let text =
-                        if is_endless { String::new() } else { answer.text().await.unwrap() };
-                    self.note(format!("{} {path}", route.method), &text);
+                    self.ask_route(route.method, &path, &format!("{focus}{flags}")).await;
                 }
             }
         }
+    }
+
+    async fn ask_route(&mut self, method: &str, path: &str, query: &str) {
+        let request = self.request(method, &format!("{path}?{query}"));
+        let body = if method == "GET" { "" } else { r#"{"rollback": 1}"# };
+        let answer = request.body(body).send().await.expect(path);
+
+        // These have no end. One has the server's log, which is checked as a whole.
+        let is_endless = path.ends_with("/monitor") || path.ends_with("/stream");
+        let text = if is_endless { String::new() } else { answer.text().await.unwrap() };
+        self.note(format!("{method} {path}"), &text);
     }
 
     async fn pages(&mut self) {

@@ -299,13 +299,7 @@ impl Admin {
                 Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
             };
             let blob = |id: &str| blob_of(name, id).cloned();
-            let (mut changed, mut relocation) = {
-                let (first, now) = (self.first_record(&state, name, change), time::wall_seconds());
-                let given = Given { first, now, blob: &blob };
-                let changed = apply(&state, name, change, &given)?;
-                let relocation = relocation_of(&state, (name, &changed.project), change, &given)?;
-                (changed, relocation)
-            };
+            let (mut changed, mut relocation) = self.apply(&state, name, change, &blob)?;
             if let Some(relocation) = &mut relocation {
                 add_other_projects(&state, name, relocation, blob_of);
             }
@@ -334,31 +328,43 @@ impl Admin {
                 }
             }
             if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
-                accepted.decisions = rollback_effects(name, before, &changed.project);
-                accepted.templates =
-                    templates(&changed.project, |_, service| service.started == accepted.revision);
+                describe_rollback(name, before, &changed.project, &mut accepted);
             }
             accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
             if is_dry_run {
                 let dns = self.for_ingress().preview_dns(&state, name, &changed.project).await;
                 assume_data_moved(&mut state, (name, change), standby.record, blob);
                 accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
-                accepted.decisions.extend(dns.decisions);
-                accepted.warnings.extend(dns.warnings);
-                return Ok(accepted);
+                return Ok(dns.add_to(accepted));
             }
             changed.project.keeps_keys =
                 Box::pin(note_external_volumes(&self.client, &state, name, change)).await?;
             let snapshot = Snapshot { records, state };
             let result = (change, &changed, standby.record.as_ref());
             if self.write(name, result, &snapshot, sender.is_confined).await? {
-                if matches!(change, Change::Up(_)) {
-                    Box::pin(self.for_ingress().check_dns(&snapshot.state, &changed.project)).await;
-                }
+                Box::pin(self.check_dns(&snapshot.state, change, &changed.project)).await;
                 return Ok(accepted);
             }
         }
         refuse(format!("others change project {name} at the same time; try again"))
+    }
+
+    /// The project after a change, and the data that has to move for it.
+    fn apply(
+        &self,
+        state: &State,
+        name: &str,
+        change: &Change,
+        blob: &dyn Fn(&str) -> Option<Raw>,
+    ) -> Result<(Changed, Option<Relocation>)> {
+        let given = Given {
+            first: self.first_record(state, name, change),
+            now: time::wall_seconds(),
+            blob,
+        };
+        let changed = apply(state, name, change, &given)?;
+        let relocation = relocation_of(state, (name, &changed.project), change, &given)?;
+        Ok((changed, relocation))
     }
 
     /// Gives the data of a project that is not deployed another host. Returns `None` if the store has changed meanwhile.
@@ -736,6 +742,11 @@ fn relocation_of(
     let Change::Home(host) = change else { return Ok(None) };
     let moved = Project { home: host.clone(), ..project.clone() };
     Ok(Some(relocation(state, (name, &moved), given)?))
+}
+
+fn describe_rollback(name: &str, before: &Project, after: &Project, accepted: &mut Accepted) {
+    accepted.decisions = rollback_effects(name, before, after);
+    accepted.templates = templates(after, |_, service| service.started == accepted.revision);
 }
 
 /// What DNS needs if a change gives a project another home host.

@@ -1,7 +1,9 @@
 //! Passes the commands of an administrator on to the ingress.
 
 use base::time::wall_seconds;
+use fleet_types::api::Change;
 use fleet_types::ingress::{IngressChange, IngressView};
+use fleet_types::{Project, State};
 use ingress::Server;
 
 use super::error::AdminError;
@@ -27,6 +29,13 @@ impl Admin {
     pub async fn change_ingress(&self, change: &IngressChange) -> Result<IngressView, AdminError> {
         self.for_ingress().change(&self.state().await?, change).await?;
         self.ingress().await
+    }
+
+    /// `up` prints what DNS has for the names of its project.
+    pub(super) async fn check_dns(&self, state: &State, change: &Change, project: &Project) {
+        if matches!(change, Change::Up(_)) {
+            self.for_ingress().check_dns(state, project).await;
+        }
     }
 
     pub(crate) fn for_ingress(&self) -> Server {

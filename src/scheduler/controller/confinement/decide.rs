@@ -176,7 +176,7 @@ impl Guarded {
     async fn users(&self, volumes: Vec<String>) -> Result<Value> {
         match volumes.as_slice() {
             [one] if planner::commands::is_name(one) => {
-                drop(self.volume(one, Access::Write).await?)
+                drop(self.volume(one, Access::Write).await?);
             }
             _ => return Err(GateError::Denied("list the containers of a host, or remove images")),
         }

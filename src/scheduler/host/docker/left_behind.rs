@@ -68,7 +68,7 @@ impl Docker {
     /// Removes a container that the leader has given up, and keeps the content of its anonymous volumes in sight.
     pub(super) async fn remove_and_keep_content(&self, id: &str) -> Result {
         let (container, volumes) = self.volumes_with_content(id).unwrap_or_default();
-        self.keep_content_of(&container, volumes, self.remove(id, false)).await
+        Box::pin(self.keep_content_of(&container, volumes, self.remove(id, false))).await
     }
 
     /// Runs the `removal` of a container, and keeps the content of these volumes, which are listed by their paths in it.

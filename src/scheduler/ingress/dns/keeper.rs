@@ -123,14 +123,7 @@ impl Keeper {
 
         for (name, entrance) in entrances {
             if !is_kept(state, name) {
-                if !entrance.published.is_empty()
-                    || entrance.problem.is_some()
-                    || !entrance.unreached.is_empty()
-                {
-                    tasks.start(Kind::Addresses, name, || {
-                        stop_keeping(self.writer.clone(), name.clone())
-                    });
-                }
+                self.stop_keeping(name, entrance, tasks);
             } else if let Some(round) = &round {
                 self.keep_records(round, name, entrance, tasks);
             }
@@ -174,6 +167,26 @@ impl Keeper {
         Some(Round { state, sites, claimant, hosts: hosts_by_address(state), reach, slowdown })
     }
 
+    /// The records stay in the zone, and so in [`Entrance::made`].
+    fn stop_keeping(&self, name: &str, entrance: &Entrance, tasks: &mut Tasks) {
+        fn forget(entrance: &mut Entrance) {
+            entrance.published.clear();
+            entrance.forget_findings();
+        }
+
+        if entrance.published.is_empty()
+            && entrance.problem.is_none()
+            && entrance.unreached.is_empty()
+        {
+            return;
+        }
+        tasks.start(Kind::Addresses, name, || {
+            let writer = self.writer.clone();
+            let name = name.to_owned();
+            async move { writer.change(&name, forget).await.map(|()| CHANGE_PAUSE) }.boxed()
+        });
+    }
+
     fn keep_records(
         &mut self,
         round: &Round<'_>,
@@ -195,15 +208,7 @@ impl Keeper {
         if !drops_strangers {
             strangers.clear();
         }
-        let occasion = Occasion {
-            has_route: site.is_some(),
-            consent: entrance.consent.clone(),
-            is_pruned: entrance.is_pruned,
-            // If all names fail at once, the cause is a host, and the failover needs the provider's requests.
-            is_suspect: round.is_suspect(name) && round.slowdown == 1,
-            hides_own_wildcard: site.is_none() && round.has_records(&wildcard_of(name)),
-            strangers,
-        };
+        let occasion = round.occasion(name, entrance, strangers);
         let has_news = match &watched.occasion {
             Some(last) => *last != occasion,
             None => occasion.consent.is_some() || !occasion.strangers.is_empty(),
@@ -261,6 +266,19 @@ impl Keeper {
 }
 
 impl Round<'_> {
+    fn occasion(&self, name: &str, entrance: &Entrance, strangers: BTreeSet<IpAddr>) -> Occasion {
+        let has_route = self.sites.contains_key(name);
+        Occasion {
+            has_route,
+            consent: entrance.consent.clone(),
+            is_pruned: entrance.is_pruned,
+            // If all names fail at once, the cause is a host, and the failover needs the provider's requests.
+            is_suspect: self.is_suspect(name) && self.slowdown == 1,
+            hides_own_wildcard: !has_route && self.has_records(&wildcard_of(name)),
+            strangers,
+        }
+    }
+
     /// Whether the leader has published this name of a route.
     fn has_records(&self, name: &str) -> bool {
         let entrance = self.state.ingress.entrances.get(name);
@@ -299,15 +317,6 @@ fn differs(listing: &Listing, entrance: &Entrance, zone: &Zone) -> bool {
         || listing.failed != entrance.failed
         || entrance.written_ttl != zone.ttl;
     has_other_records && !entrance.is_alias || listing.unreached != entrance.unreached
-}
-
-/// The records stay in the zone, and so in [`Entrance::made`].
-fn stop_keeping(writer: Writer, name: String) -> crate::tasks::Work {
-    fn forget(entrance: &mut Entrance) {
-        entrance.published.clear();
-        entrance.forget_findings();
-    }
-    async move { writer.change(&name, forget).await.map(|()| CHANGE_PAUSE) }.boxed()
 }
 
 impl Watched {

@@ -30,6 +30,7 @@ pub(super) struct Wildcard {
 
 /// What the cluster wants for a name.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Wish {
     pub name: String,
     pub has_route: bool,
@@ -160,9 +161,9 @@ impl<'a> Marks<'a> {
                     let is_superseded = owner.rank < rank;
                     has_written |= is_ours;
                     if is_ours || is_superseded {
-                        marks.own.push((record, mark))
+                        marks.own.push((record, mark));
                     } else {
-                        marks.rivals.push((record, mark))
+                        marks.rivals.push((record, mark));
                     }
                 }
                 _ => marks.rivals.push((record, mark)),

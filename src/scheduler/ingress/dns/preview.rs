@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use base::model::Feature;
-use fleet_types::api::{Action, Decision};
-use fleet_types::ingress::{Account, Entrance, Identity, zone_of};
+use fleet_types::api::{Accepted, Action, Decision};
+use fleet_types::ingress::{Entrance, zone_of};
 use fleet_types::{Project, State};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -86,8 +86,8 @@ pub(super) async fn preview(
     }
 
     // The first route brings the account and the identity. Before that, no mark is this cluster's.
-    let account = state.ingress.account.clone().unwrap_or_else(Account::default);
-    let identity = state.ingress.identity.clone().unwrap_or_else(Identity::default);
+    let account = state.ingress.account.clone().unwrap_or_default();
+    let identity = state.ingress.identity.clone().unwrap_or_default();
     let claimant = Claimant::new(&account, &identity, has_old_servers);
     let until = Instant::now() + LOOKUPS_MAX;
     let lookups: Vec<_> =
@@ -126,6 +126,13 @@ async fn look_up(state: &State, wish: &Wish) -> Result<Found, ZoneError> {
 }
 
 impl Preview {
+    /// Appends it to the answer of a dry run.
+    pub fn add_to(self, mut accepted: Accepted) -> Accepted {
+        accepted.decisions.extend(self.decisions);
+        accepted.warnings.extend(self.warnings);
+        accepted
+    }
+
     fn add(&mut self, wish: &Wish, plan: &Plan, hosts: &BTreeMap<IpAddr, String>) {
         let name = &wish.name;
         for step in &plan.steps {

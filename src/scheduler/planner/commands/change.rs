@@ -260,6 +260,16 @@ fn with_deployed_modes(
     (templates, kept_modes)
 }
 
+/// Gives the new record of a service what the fleet has noted in the old one.
+fn keep_state(new: &mut Service, old: &Service, is_recreated: bool, works: bool) {
+    new.keep_count(old);
+    // The copy for restored data may not exist yet.
+    let has_data = new.placement.stays.is_some() || !new.placement.volumes.is_empty();
+    let keeps_data = has_data && !is_recreated;
+    new.restored_on = old.restored_on.clone().filter(|_| keeps_data && !works);
+    new.restored_copy = old.restored_copy.filter(|_| new.has_copy_volumes() && !is_recreated);
+}
+
 /// `templates` take the place of those in the deployment.
 fn up(
     (project_name, project): (&str, &mut Project),
@@ -307,15 +317,12 @@ fn up(
             }
         };
         if let Some(old) = &old {
-            new.keep_count(old);
-            // The copy for restored data may not exist yet.
-            let has_data = new.placement.stays.is_some() || !new.placement.volumes.is_empty();
-            let keeps_data = has_data && !deployment.recreate.contains(name);
-            new.restored_on =
-                old.restored_on.clone().filter(|_| keeps_data && !working.contains(name.as_str()));
-            new.restored_copy = old
-                .restored_copy
-                .filter(|_| new.has_copy_volumes() && !deployment.recreate.contains(name));
+            keep_state(
+                &mut new,
+                old,
+                deployment.recreate.contains(name),
+                working.contains(name.as_str()),
+            );
         }
         if deployment.recreate.contains(name) {
             new.recreated = revision;

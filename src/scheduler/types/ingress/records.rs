@@ -129,6 +129,7 @@ pub struct Account {
 /// What the leader knows of a host name. It outlives the name's routes. Times are seconds since 1970.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Name {
     /// The latest certificate.
     pub certificate: Option<Issued>,

@@ -138,13 +138,11 @@ impl Observation<'_> {
         let stem = container.rsplit_once('-').map_or(container, |(stem, _number)| stem);
         let candidates = self.progress.unplaced_services.iter().filter(|name| {
             let service = self.project.services.get(*name);
-            match service.and_then(|service| service.container_name.as_deref()) {
-                Some(fixed) => fixed == container,
-                None => {
-                    let project = stem.strip_suffix(name.as_str());
-                    project.is_some_and(|project| project.is_empty() || project.ends_with('-'))
-                }
+            if let Some(fixed) = service.and_then(|service| service.container_name.as_deref()) {
+                return fixed == container;
             }
+            let project = stem.strip_suffix(name.as_str());
+            project.is_some_and(|project| project.is_empty() || project.ends_with('-'))
         });
         candidates.max_by_key(|name| name.len()).map(String::as_str)
     }

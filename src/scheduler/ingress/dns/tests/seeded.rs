@@ -178,7 +178,7 @@ impl World {
             }
             11 => self.hand_over(at),
             12 if !self.records.is_empty() => {
-                apply(&mut self.records, &Step::Add(by_hand(FOREIGN)))
+                apply(&mut self.records, &Step::Add(by_hand(FOREIGN)));
             }
             _ => cluster.claimant.has_old_servers = false,
         }

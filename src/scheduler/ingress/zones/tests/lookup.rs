@@ -35,7 +35,7 @@ fn respond(server: u8, message: &mut Message) {
         (RESOLVER, "a.test", RecordType::NS) => message.answers.push(name_server("a.test")),
         (RESOLVER, "ns.a.test", RecordType::A) => message.answers.push(address(loopback(PARENT))),
         (RESOLVER, "ns.child.a.test", RecordType::A) => {
-            message.answers.push(address(loopback(CHILD)))
+            message.answers.push(address(loopback(CHILD)));
         }
         (RESOLVER, "new.a.test", RecordType::ANY)
         | (PARENT, "new.a.test", RecordType::A)
