@@ -1,7 +1,7 @@
 //! Keeps the values of secrets from a token that only reads (pure).
 //!
 //! What merely quotes the settings of a container, such as an error of its Engine, is dropped as a whole; see
-//! [`redact`](crate::redact). A [`Mask`] is for the rest, which a reader can't do without: logs, names of images, routes.
+//! [`redact`]. A [`Mask`] is for the rest, which a reader can't do without: logs, names of images, routes.
 //! It replaces each byte of a known value with `*`, so the frames of a log keep their lengths.
 //!
 //! It finds a value as it is, and as a quoted string has it. It can't find one that a program has encoded in another way.
