@@ -244,9 +244,10 @@ fn clusters_of_0_6_that_share_a_name_report_that_and_neither_wins_by_chance() {
     let other = claimant("other", 2, 0);
     let mut records =
         [written(&of_0_6(own()), &[1]), written(&of_0_6(other.clone()), &[9])].concat();
+    let of_other = Wish { hosts: addresses(&[9]), ..wish(&[9]) };
     for _ in 0..2 {
         assert!(write(&mut records, &own(), &wish(&[2])).conflict.is_some());
-        assert!(write(&mut records, &other, &wish(&[9])).conflict.is_some());
+        assert!(write(&mut records, &other, &of_other).conflict.is_some());
     }
     assert_eq!(listed(&records), addresses(&[2, 9]));
 }
