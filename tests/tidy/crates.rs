@@ -119,7 +119,7 @@ pub(super) const CRATES: &[Crate] = &[
         may_use: &["base", "support", "tls", "zookeeper-proto", "zookeeper-tree"],
         layers: &[],
     },
-    Crate { folder: "src/network/netspec", may_use: &[], layers: &[] },
+    Crate { folder: "src/network/netspec", may_use: &["units"], layers: &[] },
     Crate { folder: "src/network/overlay", may_use: &["base", "client", "netspec"], layers: &[] },
     Crate { folder: "src/scheduler/compose", may_use: &["base", "units"], layers: &[] },
     Crate { folder: "src/scheduler/types", may_use: &["netspec", "record", "units"], layers: &[] },

@@ -2,6 +2,7 @@
 //! inside a crate, how long a file and a crate may be, and that it begins with documentation. `CONTRIBUTING.md`
 //! lists them.
 
+mod booleans;
 mod crates;
 
 use std::collections::{BTreeMap, BTreeSet};

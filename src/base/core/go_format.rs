@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+pub use units::boolean::parse as parse_bool;
 use units::duration::{self, InvalidDuration, Notation};
 
 const NANOS_A_MILLI: i64 = 1_000_000;
@@ -88,15 +89,6 @@ pub fn parse_integer(text: &str) -> Result<i64, GoError> {
 )]
 pub fn integer_part(number: &serde_json::Number) -> i64 {
     number.as_i64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as i64)
-}
-
-/// Parses a boolean in any form that Go accepts. Returns `None` for any other text.
-pub fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
 }
 
 /// Parses a duration such as `1m30s` into nanoseconds. The duration may be negative.
@@ -188,9 +180,6 @@ mod tests {
         let big = "99999999999999999999";
         let want = format!("strconv.ParseInt: parsing \"{big}\": value out of range");
         assert_eq!(parse_integer(big), Err(GoError::Invalid(want)));
-        assert_eq!(parse_bool("T"), Some(true));
-        assert_eq!(parse_bool("0"), Some(false));
-        assert_eq!(parse_bool("yes"), None);
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! - A command that stores its last argument marks its arguments with `allow_hyphen_values`. So `kv put key -cas`
 //!   stores `-cas`, whereas `kv put key value -cas` has a flag.
 
+use base::go_format::parse_bool;
 use clap::{Arg, ArgAction, Command};
 
 use super::overview;
@@ -185,12 +186,10 @@ fn parse_flag<'a>(
             }
             (None, _) => ("true", tail),
         };
-        let switch = match text {
-            "1" | "t" | "T" | "true" | "TRUE" | "True" => "true",
-            "0" | "f" | "F" | "false" | "FALSE" | "False" => "false",
-            _ => return Err(format!("invalid boolean value {text:?} for -{name}: parse error")),
+        let Some(is_on) = parse_bool(text) else {
+            return Err(format!("invalid boolean value {text:?} for -{name}: parse error"));
         };
-        return Ok((name.to_owned(), switch.to_owned(), tail));
+        return Ok((name.to_owned(), is_on.to_string(), tail));
     }
     match (inline, tail.split_first()) {
         (Some(value), _) => Ok((name.to_owned(), value.to_owned(), tail)),

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use base::admin_socket::find_admin_socket;
 use base::environment::context_environment;
+use base::go_format::parse_bool;
 use config::{Environment, decode_text, environment};
 
 use super::api::{Api, Login};
@@ -146,15 +147,11 @@ impl Target {
             ca_path: either(&self.ca_path, &env.capath),
             client_cert: either(&self.client_cert, &env.client_cert),
             client_key: either(&self.client_key, &env.client_key),
-            any_certificate: matches!(
-                env.http_ssl_verify.as_deref(),
-                Some("0" | "f" | "F" | "false" | "FALSE" | "False")
-            ),
+            any_certificate: env.http_ssl_verify.as_deref().and_then(parse_bool) == Some(false),
             server_name: either(&self.tls_server_name, &env.tls_server_name),
             is_batch: false,
         };
-        let https =
-            matches!(env.http_ssl.as_deref(), Some("1" | "t" | "T" | "true" | "TRUE" | "True"));
+        let https = env.http_ssl.as_deref().and_then(parse_bool) == Some(true);
         let address =
             cluster.addresses.first().cloned().or_else(|| either(&self.http_addr, &env.http_addr));
         let admin =

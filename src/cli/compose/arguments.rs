@@ -5,6 +5,7 @@
 //! have one dash, unless Docker Compose would accept the word as short flags. Clap does the rest. In a command whose last
 //! argument has `trailing_var_arg`, nothing after the service's name is a flag.
 
+use base::go_format::parse_bool;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
 use cli_base::spellings::with_spellings;
@@ -182,10 +183,8 @@ fn add_flag(ready: &mut Vec<String>, arg: &Arg, value: Option<String>) -> Result
         return Ok(());
     }
 
-    let is_on = match value.as_str() {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => true,
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => false,
-        _ => return Err(format!("{flag} takes true or false, not {value:?}")),
+    let Some(is_on) = parse_bool(&value) else {
+        return Err(format!("{flag} takes true or false, not {value:?}"));
     };
     if arg.is_require_equals_set() {
         ready.push(format!("{flag}={is_on}"));

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use base::config_error::Mistake;
+use base::go_format::parse_bool;
 
-use super::layer::{ConfigError, Layer, parse_bool};
+use super::layer::{ConfigError, Layer};
 use super::load::Format;
 use super::options::{Kind, find_flag};
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 pub use base::config_error::ConfigError;
 use base::config_error::Mistake;
+use base::go_format::parse_bool;
 use serde_json::{Map, Value, json};
 
 use super::definitions::{self, Definition};
@@ -229,17 +230,6 @@ impl Layer {
             fields: pair[1].clone(),
         };
         list.into_iter().flatten().map(definition).collect()
-    }
-}
-
-/// Parses a boolean in each of Go's spellings.
-///
-/// Source: Go standard library, `strconv.ParseBool`.
-pub(super) fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
     }
 }
 

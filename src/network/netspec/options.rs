@@ -13,6 +13,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use units::boolean::{FALSE, TRUE};
 
 /// What the names of Docker's own options begin with.
 const DOCKERS: &str = "com.docker.network.";
@@ -55,9 +56,6 @@ const UNCHANGEABLE: &[(&str, &[&str], &str)] = &[
 ];
 /// Options that the Engine carries out itself.
 const OF_THE_ENGINE: [&str; 2] = ["advertise_addr_nmsgs", "advertise_addr_ms"];
-// Source: Go, `strconv.ParseBool`.
-const TRUE: &[&str] = &["1", "t", "T", "true", "TRUE", "True"];
-const FALSE: &[&str] = &["0", "f", "F", "false", "FALSE", "False"];
 
 /// The options of a network. The field names are part of the stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

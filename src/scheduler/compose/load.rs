@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::assemble::{Scope, assemble};
 use crate::complete::Outer;
 use crate::context::{Context, Disk, Files};
-use crate::locate::{Location, NAME_VARIABLE, STDIN, given_name, is_true};
+use crate::locate::{Location, NAME_VARIABLE, STDIN, given_name};
 use crate::syntax::interpolate::interpolate;
 use crate::tree::{Entries, Node};
 use crate::usage::Part;
@@ -181,7 +181,7 @@ fn outline(options: &Options, context: &mut Context<'_>) -> Result<Project, Erro
 
 fn read_outline(options: &Options, context: &mut Context<'_>) -> Result<Project, Error> {
     let (name, location, root) = merge_files(options, context)?;
-    if location.variable("COMPOSE_COMPATIBILITY").is_some_and(is_true) {
+    if location.variable("COMPOSE_COMPATIBILITY").is_some_and(units::boolean::is_true_in_any_case) {
         let message =
             "--compatibility and COMPOSE_COMPATIBILITY have no effect: names are joined with \"-\"";
         context.warn(&root.place, message.to_owned());

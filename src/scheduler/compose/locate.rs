@@ -174,7 +174,9 @@ fn named_env_files(options: &Options) -> Vec<PathBuf> {
 fn default_env_file(folder: &Path, options: &Options, context: &Context<'_>) -> Option<PathBuf> {
     let switch = options.environment.get("COMPOSE_DISABLE_ENV_FILE");
     let path = folder.join(".env");
-    (!switch.is_some_and(|value| is_true(value)) && context.files.has(&path)).then_some(path)
+    (!switch.is_some_and(|value| units::boolean::is_true_in_any_case(value))
+        && context.files.has(&path))
+    .then_some(path)
 }
 
 /// Warns of the variables of a file that give way to other values of the cluster.
@@ -210,10 +212,6 @@ fn normalize(name: &str) -> String {
     let mut name = name.to_lowercase();
     name.retain(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
     name.trim_start_matches(['_', '-']).to_owned()
-}
-
-pub(crate) fn is_true(value: &str) -> bool {
-    ["1", "t", "true"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
 fn absolute(folder: &Path, file: &Path) -> PathBuf {

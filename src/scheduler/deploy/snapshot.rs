@@ -325,10 +325,6 @@ impl FleetSnapshot {
         notify: Notify<'_>,
     ) -> BTreeSet<String> {
         let Some(view) = &self.stored else { return BTreeSet::new() };
-        let is_set = |name: &str| {
-            let value = project.environment.get(name);
-            value.is_some_and(|value| matches!(value.to_lowercase().as_str(), "1" | "t" | "true"))
-        };
         let alive = view.containers.iter().filter(|copy| copy.report.phase != Phase::Exited);
         let alive: BTreeSet<_> = alive.map(|copy| &copy.instance.service).collect();
         let is_orphan = |(name, service): &(&String, &fleet_types::Service)| {
@@ -338,10 +334,10 @@ impl FleetSnapshot {
         };
         let orphans = view.project.services.iter().filter(is_orphan);
         let orphans: BTreeSet<_> = orphans.map(|(name, _)| name.clone()).collect();
-        if removes || is_set("COMPOSE_REMOVE_ORPHANS") {
+        if removes || is_switched_on(project, "COMPOSE_REMOVE_ORPHANS") {
             return orphans;
         }
-        if !orphans.is_empty() && !is_set("COMPOSE_IGNORE_ORPHANS") {
+        if !orphans.is_empty() && !is_switched_on(project, "COMPOSE_IGNORE_ORPHANS") {
             let names = Vec::from_iter(orphans).join(", ");
             notify(Notice::Warning(&format!(
                 "the fleet has services that the files don't: {names}. --remove-orphans removes them"
@@ -384,4 +380,10 @@ fn expected_name(project: &Project, service: &str, container: &str) -> Option<St
     let prefix = format!("{}-{service}-", project.name);
     let number = container.strip_prefix(&prefix).and_then(|number| number.parse::<u32>().ok());
     number.is_none().then(|| format!("{prefix}1"))
+}
+
+/// Whether one of Docker Compose's own variables is true for the project.
+fn is_switched_on(project: &Project, variable: &str) -> bool {
+    let value = project.environment.get(variable);
+    value.is_some_and(|value| units::boolean::is_true_in_any_case(value))
 }
