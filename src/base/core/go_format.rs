@@ -52,34 +52,45 @@ pub fn parse_unsigned(text: &str) -> Result<u64, GoError> {
     text.parse().map_err(|_why| fail("value out of range"))
 }
 
-/// Parses a signed integer of 64 bits. As in Go's source code, the number may have a prefix `0x`,
-/// `0o`, `0b` or `0`, and `_` between digits.
+/// Parses a signed integer of 64 bits, in the forms of [`parse_integer_into`].
 pub fn parse_integer(text: &str) -> Result<i64, GoError> {
-    let fail = |why| GoError::Invalid(format!("strconv.ParseInt: parsing {}: {why}", quoted(text)));
-    let (negative, plain) = match text.strip_prefix('-') {
-        Some(plain) => (true, plain),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let lower = plain.to_ascii_lowercase();
-    let prefixes = [("0x", 16), ("0o", 8), ("0b", 2)];
-    let known = prefixes
-        .iter()
-        .find_map(|(prefix, base)| lower.strip_prefix(prefix).map(|digits| (digits, *base, true)));
-    let octal = || lower.strip_prefix('0').filter(|digits| !digits.is_empty());
-    let (digits, base, prefixed) = known
-        .or_else(|| octal().map(|digits| (digits, 8, true)))
-        .unwrap_or((lower.as_str(), 10, false));
-    let digits = match digits.strip_prefix('_') {
-        Some(after) if prefixed => after,
-        _ => digits,
-    };
-    let fine = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_digit(base));
-    if !digits.split('_').all(fine) {
-        return Err(fail("invalid syntax"));
+    parse_integer_into(text)
+}
+
+/// Parses an integer that `T` can hold. As in Go's source code, the number may have a sign, a prefix `0x`,
+/// `0o`, `0b` or `0`, and `_` between digits.
+///
+/// Source: Go standard library, `strconv.ParseInt` with base 0.
+pub fn parse_integer_into<T: TryFrom<i128>>(text: &str) -> Result<T, GoError> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text).to_ascii_lowercase();
+    let (digits, radix) = split_radix(&unsigned);
+
+    // An underscore may also follow the prefix, so the prefix counts as a digit here.
+    let has_stray_underscore = unsigned.split('_').any(str::is_empty);
+    let digits = digits.replace('_', "");
+    if has_stray_underscore || digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
+        return Err(invalid_integer(text, "invalid syntax"));
     }
-    let sign = if negative { "-" } else { "" };
-    let number = i64::from_str_radix(&format!("{sign}{}", digits.replace('_', "")), base);
-    number.map_err(|_why| fail("value out of range"))
+
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let magnitude = i128::from_str_radix(&digits, radix).ok();
+    let number = magnitude.and_then(|magnitude| T::try_from(sign * magnitude).ok());
+    number.ok_or_else(|| invalid_integer(text, "value out of range"))
+}
+
+/// The digits of an integer in lower case and without a sign, and their radix.
+fn split_radix(number: &str) -> (&str, u32) {
+    match number.split_at_checked(2) {
+        Some(("0x", digits)) => (digits, 16),
+        Some(("0o", digits)) => (digits, 8),
+        Some(("0b", digits)) => (digits, 2),
+        _ if number.starts_with('0') => (number, 8),
+        _ => (number, 10),
+    }
+}
+
+fn invalid_integer(text: &str, why: &str) -> GoError {
+    GoError::Invalid(format!("strconv.ParseInt: parsing {}: {why}", quoted(text)))
 }
 
 /// Converts a JSON number to an integer. Like Go, it drops the fraction.
@@ -173,13 +184,27 @@ mod tests {
         ] {
             assert_eq!(parse_integer(text), Ok(want), "{text}");
         }
-        for text in ["", "-", "80.5", "_80", "80_", "8__0", "0x", "08", "0b2", "+-1", "1e3"] {
+        for text in [
+            "", "-", "80.5", "_80", "80_", "8__0", "0x", "08", "0b2", "+-1", "1e3", "0x_", "0_x1",
+            "0x+1", "0é",
+        ] {
             let want = format!("strconv.ParseInt: parsing \"{text}\": invalid syntax");
             assert_eq!(parse_integer(text), Err(GoError::Invalid(want)));
         }
         let big = "99999999999999999999";
         let want = format!("strconv.ParseInt: parsing \"{big}\": value out of range");
         assert_eq!(parse_integer(big), Err(GoError::Invalid(want)));
+    }
+
+    #[test]
+    fn the_type_limits_an_integer() {
+        for (text, wanted) in
+            [("0X_2A", Some(42_u8)), ("255", Some(255)), ("256", None), ("-1", None)]
+        {
+            assert_eq!(parse_integer_into(text).ok(), wanted, "{text}");
+        }
+        assert_eq!(parse_integer_into("0xffff_ffff_ffff_ffff"), Ok(u64::MAX));
+        assert!(parse_integer_into::<i128>(&"9".repeat(40)).is_err());
     }
 
     #[test]

@@ -6,6 +6,8 @@
 
 use serde_json::{Map, Number, Value};
 
+use crate::go_format::parse_integer;
+
 /// Maximum depth of nested objects and lists.
 const DEPTH_MAX: usize = 32;
 
@@ -358,23 +360,22 @@ fn is_digit(c: char) -> bool {
 /// an exponent.
 fn number(word: &str) -> Option<Number> {
     let bare = word.strip_prefix('-').unwrap_or(word);
-    let hex = bare.strip_prefix("0x").or_else(|| bare.strip_prefix("0X"));
-    let octal =
-        bare.strip_prefix('0').filter(|rest| !rest.is_empty() && rest.chars().all(is_digit));
-    let (digits, radix) = match (hex, octal) {
-        (Some(hex), _) => (hex, 16),
-        (None, Some(octal)) => (octal, 8),
-        (None, None) => (bare, 10),
-    };
-    if digits.chars().all(|c| c.is_digit(radix)) {
-        let sign = if bare == word { "" } else { "-" };
-        let whole = i64::from_str_radix(&format!("{sign}{digits}"), radix);
-        if whole.is_ok() || radix != 10 {
-            return whole.ok().map(Number::from);
+
+    // HCL 1 has fewer forms than Go: no `0o`, no `0b`, and no `_` between digits.
+    let is_hex = bare.starts_with("0x") || bare.starts_with("0X");
+    if (is_hex && !bare.contains('_')) || bare.chars().all(is_digit) {
+        match parse_integer(word) {
+            Ok(whole) => return Some(whole.into()),
+            Err(_) if bare.starts_with('0') => return None,
+            // A decimal number that is too large becomes a float.
+            Err(_) => {}
         }
     }
-    let decimal = radix == 10 && bare.starts_with(|c: char| is_digit(c) || c == '.');
-    word.parse::<f64>().ok().filter(|_| decimal).and_then(Number::from_f64)
+
+    if !bare.starts_with(|c: char| is_digit(c) || c == '.') {
+        return None;
+    }
+    word.parse().ok().and_then(Number::from_f64)
 }
 
 /// Adds a value. If the key occurs more than once, its objects and the items of its lists are collected
@@ -462,5 +463,18 @@ mod tests {
         }
         let deep = format!("a = {}", "[".repeat(DEPTH_MAX + 1));
         assert!(parse(&deep).unwrap_err().contains("nested deeper"));
+    }
+
+    #[test]
+    fn numbers_have_only_the_forms_of_hcl_1() {
+        for (word, wanted) in [("42", 42), ("0", 0), ("052", 42), ("0X2a", 42), ("-0x2a", -42)] {
+            assert_eq!(number(word), Some(wanted.into()), "{word}");
+        }
+        for (word, wanted) in [("01.5", 1.5), ("1e3", 1e3), ("10000000000000000000", 1e19)] {
+            assert_eq!(number(word), Number::from_f64(wanted), "{word}");
+        }
+        for word in ["", "-", "08", "0x", "0o52", "0b1", "4_2", "0x2_a", "+1", "inf"] {
+            assert_eq!(number(word), None, "{word}");
+        }
     }
 }

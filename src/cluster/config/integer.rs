@@ -8,16 +8,8 @@
 ///
 /// The text is no integer, or the type can't hold it.
 pub fn parse_integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
-    let bare = text.strip_prefix(['+', '-']).unwrap_or(text).to_ascii_lowercase();
-    let prefixed = [("0x", 16), ("0o", 8), ("0b", 2)]
-        .into_iter()
-        .find_map(|(prefix, radix)| Some((bare.strip_prefix(prefix)?, radix)));
-    let (digits, radix) = prefixed.unwrap_or((&bare, if bare.starts_with('0') { 8 } else { 10 }));
-    let is_valid = !digits.contains(['+', '-']) && !bare.split('_').any(str::is_empty);
-    let number = i128::from_str_radix(&digits.replace('_', ""), radix).ok().filter(|_| is_valid);
-    let number = number.map(|number| if text.starts_with('-') { -number } else { number });
-    let number = number.and_then(|number| T::try_from(number).ok());
-    number.ok_or_else(|| format!("{text:?} is not a valid number here"))
+    let number = base::go_format::parse_integer_into(text);
+    number.map_err(|_why| format!("{text:?} is not a valid number here"))
 }
 
 #[cfg(test)]

@@ -288,7 +288,7 @@ impl<'a> Parser<'a> {
         let end = self.rest.find(is_end).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest;
-        if let Ok(number) = super::integer::parse_integer(word) {
+        if let Ok(number) = base::go_format::parse_integer_into(word) {
             return Ok(Operand::Number(number));
         }
         match word {

@@ -29,18 +29,10 @@ pub(crate) fn resolve(text: &str) -> Value {
     float.map_or_else(|| text.into(), Value::Float)
 }
 
+/// Parses an integer that has 64 bits, with or without a sign.
 fn integer(text: &str) -> Option<i128> {
-    let lower = text.strip_prefix(['+', '-']).unwrap_or(text).to_ascii_lowercase();
-    let (radix, digits) = [(16, "0x"), (8, "0o"), (2, "0b"), (8, "0"), (10, "")]
-        .into_iter()
-        .find_map(|(radix, prefix)| {
-            Some((radix, lower.strip_prefix(prefix).filter(|digits| !digits.is_empty())?))
-        })?;
-    if digits.starts_with('+') {
-        return None;
-    }
-    let number = i128::from(u64::from_str_radix(digits, radix).ok()?);
-    if text.starts_with('-') { i64::try_from(-number).ok().map(i128::from) } else { Some(number) }
+    let number = base::go_format::parse_integer_into(text).ok()?;
+    (i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(&number).then_some(number)
 }
 
 /// Formats a number as Go's `%v` does.
