@@ -31,6 +31,7 @@ pub(super) const CRATES: &[Crate] = &[
                 "encoding",
                 "environment",
                 "full_disk",
+                "go_flag",
                 "go_format",
                 "http_client",
                 "lifecycle",

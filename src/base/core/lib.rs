@@ -14,6 +14,7 @@ pub mod encoding;
 pub mod environment;
 pub mod filter;
 pub mod full_disk;
+pub mod go_flag;
 pub mod go_format;
 pub mod go_json;
 pub mod hcl;

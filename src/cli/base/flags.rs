@@ -13,6 +13,7 @@
 //! - A command that stores its last argument marks its arguments with `allow_hyphen_values`. So `kv put key -cas`
 //!   stores `-cas`, whereas `kv put key value -cas` has a flag.
 
+use base::go_flag::{END_OF_FLAGS, GoFlag, GoFlagError};
 use base::go_format::parse_bool;
 use clap::{Arg, ArgAction, Command};
 
@@ -62,28 +63,30 @@ pub(super) fn translate(root: &Command, args: &[String]) -> Translation {
     let mut flags: Vec<(String, String)> = Vec::new();
     let mut arguments = Vec::new();
     while let Some((word, tail)) = rest.split_first() {
-        if word == "--" {
+        if word == END_OF_FLAGS {
             rest = tail;
             break;
         }
-        let has_dash = word != "-" && word.starts_with('-');
-        let is_known = is_help(word) || find(command, split_flag(word).0).is_some();
+        let typed = GoFlag::parse(word);
+        let is_known =
+            is_help(word) || typed.is_some_and(|flag| find(command, flag.name).is_some());
         let is_flag = is_known
             || is_strict
             || arguments.is_empty()
             || is_mistyped_flag(command, word, arguments.len());
-        if !(has_dash && is_flag) {
+        let (Some(typed), true) = (typed, is_flag) else {
             if !is_strict && ends_flags(command, arguments.len(), rest.len()) {
                 break;
             }
             arguments.push(word.clone());
             rest = tail;
             continue;
-        }
+        };
+
         if is_help(word) {
             return Translation::Help(help_of(command));
         }
-        match parse_flag(command, word, tail) {
+        match parse_flag(command, typed, tail) {
             Ok((name, value, after)) => {
                 let repeats = find(command, &name).is_some_and(takes_many);
                 flags.retain(|flag| repeats || flag.0 != name);
@@ -156,46 +159,40 @@ fn plain_help(command: &Command) -> String {
     letters.fold(help, |help, name| help.replace(&format!(" --{name} "), &format!("  -{name} ")))
 }
 
-/// The name of the flag in `word`, and the value after its `=`.
-fn split_flag(word: &str) -> (&str, Option<&str>) {
-    let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
-    body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)))
-}
-
-/// Parses the flag in `word`. Returns its name, its value, and the arguments that follow.
+/// Parses a flag that `tail` follows. Returns its long name, its value, and the words that remain.
 fn parse_flag<'a>(
     command: &Command,
-    word: &str,
-    tail: &'a [String],
+    mut typed: GoFlag<'a>,
+    mut tail: &'a [String],
 ) -> Result<(String, String, &'a [String]), String> {
-    let (name, inline) = split_flag(word);
-    let Some(arg) = find(command, name) else {
-        return Err(format!("flag provided but not defined: -{name}"));
+    let Some(arg) = find(command, typed.name) else {
+        return Err(GoFlagError::Unknown(typed.name.to_owned()).to_string());
     };
-    let name = arg.get_long().unwrap_or(name);
+    let name = arg.get_long().unwrap_or(typed.name);
+
+    // Go would take the word in `--flag false` for an argument, and turn the switch on. If the command has no arguments,
+    // the word can only be the value.
+    if is_switch(arg)
+        && typed.inline_value.is_none()
+        && visible_positional(command).is_none()
+        && let Some((word, after)) = tail.split_first()
+        && matches!(word.as_str(), "true" | "false")
+    {
+        typed.inline_value = Some(word);
+        tail = after;
+    }
+
+    // An error names the flag by its long name, also if the user has typed its letter.
+    let mut following = tail.iter();
+    let text = GoFlag { name, ..typed }.take_value(is_switch(arg), &mut following);
+    let mut value = text.map_err(|error| error.to_string())?.to_owned();
     if is_switch(arg) {
-        // Go would take the word in `--flag false` for an argument, and turn the switch on. If the command has no arguments,
-        // the word can only be the value.
-        let (text, tail) = match (inline, tail.split_first()) {
-            (Some(text), _) => (text, tail),
-            (None, Some((word, after)))
-                if matches!(word.as_str(), "true" | "false")
-                    && visible_positional(command).is_none() =>
-            {
-                (word.as_str(), after)
-            }
-            (None, _) => ("true", tail),
+        let Some(is_on) = parse_bool(&value) else {
+            return Err(format!("invalid boolean value {value:?} for -{name}: parse error"));
         };
-        let Some(is_on) = parse_bool(text) else {
-            return Err(format!("invalid boolean value {text:?} for -{name}: parse error"));
-        };
-        return Ok((name.to_owned(), is_on.to_string(), tail));
+        value = is_on.to_string();
     }
-    match (inline, tail.split_first()) {
-        (Some(value), _) => Ok((name.to_owned(), value.to_owned(), tail)),
-        (None, Some((value, after))) => Ok((name.to_owned(), value.clone(), after)),
-        (None, None) => Err(format!("flag needs an argument: -{name}")),
-    }
+    Ok((name.to_owned(), value, following.as_slice()))
 }
 
 /// The flag in clap's form. Returns `None` for a disabled switch, because clap has no form for it.

@@ -5,6 +5,7 @@
 //! have one dash, unless Docker Compose would accept the word as short flags. Clap does the rest. In a command whose last
 //! argument has `trailing_var_arg`, nothing after the service's name is a flag.
 
+use base::go_flag::GoFlag;
 use base::go_format::parse_bool;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
@@ -124,9 +125,7 @@ fn needs_value(arg: &Arg) -> bool {
 /// The flags in one word, such as `-itu`. `None` if the command doesn't have one of them.
 fn read_flags<'a>(command: &'a Command, word: &str) -> Option<Vec<Mention<'a>>> {
     let is_long = word.starts_with("--");
-    let body = word.strip_prefix(if is_long { "--" } else { "-" })?;
-    let (name, value) =
-        body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
+    let GoFlag { name, inline_value: value } = GoFlag::parse(word)?;
     let long = command.get_arguments().find(|arg| {
         arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
     });
@@ -136,7 +135,7 @@ fn read_flags<'a>(command: &'a Command, word: &str) -> Option<Vec<Mention<'a>>> 
     }
 
     // In `-timeout`, `-t` would get the value "imeout", which is no number.
-    match read_letters(command, body) {
+    match read_letters(command, word.strip_prefix('-')?) {
         Some(letters) if as_long.is_none() || !letters.iter().any(|flag| is_number(flag.arg)) => {
             Some(letters)
         }

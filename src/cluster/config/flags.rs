@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use base::config_error::Mistake;
+use base::go_flag::{END_OF_FLAGS, GoFlag, GoFlagError};
 use base::go_format::parse_bool;
 
 use super::layer::{ConfigError, Layer};
@@ -31,28 +32,29 @@ impl Flags {
                 args.len()
             )));
         }
+
         let mut flags = Self::default();
         let mut rest = args.iter();
+        let mut extra = Vec::new();
         while let Some(arg) = rest.next() {
-            let Some(body) = strip_dashes(arg) else {
-                let extra: Vec<_> = std::iter::once(arg).chain(rest).cloned().collect();
-                let extra = extra.join(" ");
-                return Err(ConfigError::new(format!("Unexpected extra arguments: [{extra}]")));
+            let Some(flag) = GoFlag::parse(arg) else {
+                if arg != END_OF_FLAGS {
+                    extra.push(arg.as_str());
+                }
+                break;
             };
-            let (name, inline) = match body.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
-                None => (body, None),
-            };
-            let value = match inline {
-                Some(value) => value,
-                None if takes_no_value(name) => "true".to_owned(),
-                None if !is_known(name) => String::new(),
-                None => rest
-                    .next()
-                    .cloned()
-                    .ok_or_else(|| ConfigError::new(format!("flag needs an argument: -{name}")))?,
-            };
-            flags.set(name, value)?;
+
+            // An unknown flag is reported as such by `set`, also if no value follows.
+            let is_switch = takes_no_value(flag.name) || !is_known(flag.name);
+            let value = flag.take_value(is_switch, &mut rest);
+            let value = value.map_err(|error| ConfigError::new(error.to_string()))?;
+            flags.set(flag.name, value.to_owned())?;
+        }
+
+        extra.extend(rest.map(String::as_str));
+        if !extra.is_empty() {
+            let extra = extra.join(" ");
+            return Err(ConfigError::new(format!("Unexpected extra arguments: [{extra}]")));
         }
         Ok(flags)
     }
@@ -69,7 +71,7 @@ impl Flags {
             "hcl" => self.fragments.push(value),
             _ => {
                 let setting = find_flag(name).ok_or_else(|| {
-                    ConfigError::new(format!("flag provided but not defined: -{name}"))
+                    ConfigError::new(GoFlagError::Unknown(name.to_owned()).to_string())
                         .of(Mistake::UnknownFlag)
                 })?;
                 self.values
@@ -79,12 +81,6 @@ impl Flags {
         }
         Ok(())
     }
-}
-
-/// The argument without its dashes, or `None` if it is not a flag.
-fn strip_dashes(arg: &str) -> Option<&str> {
-    let body = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-'))?;
-    (!body.is_empty()).then_some(body)
 }
 
 fn takes_no_value(name: &str) -> bool {
@@ -108,7 +104,7 @@ mod tests {
     fn flags_take_one_or_two_dashes_and_values_after_a_blank_or_equals_sign() {
         let flags = parse(
             "-server --node=a -datacenter dc2 -retry-join x --retry-join=y -node-meta k:v:w \
-             -bootstrap-expect=3 -config-dir d -config-file=f.json -dev=false -ui=0",
+             -bootstrap-expect=3 -config-dir d -config-file=f.json -dev=false -ui=0 --",
         )
         .unwrap();
         assert!(flags.values.switch("server"));
@@ -126,6 +122,9 @@ mod tests {
     fn invalid_flags_are_named() {
         let table = [
             ("-bogus x", "flag provided but not defined: -bogus"),
+            ("-bogus", "flag provided but not defined: -bogus"),
+            ("-dev -- -ui", "Unexpected extra arguments: [-ui]"),
+            ("-dev - -ui", "Unexpected extra arguments: [- -ui]"),
             ("-node", "flag needs an argument: -node"),
             ("-dev x y", "Unexpected extra arguments: [x y]"),
             ("-server=maybe", "flag -server: invalid value \"maybe\": expected true or false"),

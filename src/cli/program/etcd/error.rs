@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use base::go_flag::GoFlagError;
 use etcd_api::Url;
 
 /// Why the flags start no server.
@@ -9,10 +10,8 @@ use etcd_api::Url;
 pub(super) enum FlagError {
     #[error("help requested")]
     Help,
-    #[error("flag provided but not defined: -{0}")]
-    Unknown(String),
-    #[error("flag needs an argument: -{0}")]
-    NoValue(String),
+    #[error(transparent)]
+    Syntax(#[from] GoFlagError),
     #[error("'{0}' is not a valid flag")]
     NoFlag(String),
     #[error("`etcd {0}` is not supported; that of etcd's own program works in front of Portolan")]

@@ -69,6 +69,7 @@ fn the_gates_and_sections_of_later_versions_count() {
 fn a_wrong_flag_is_named() {
     for (line, expected) in [
         ("--nmae=a", "flag provided but not defined: -nmae"),
+        ("-", "'-' is not a valid flag"),
         ("--name", "flag needs an argument: -name"),
         ("--enable-v2 true", "'true' is not a valid flag"),
         ("--name=a ETCD_NAME=a", "unset ETCD_NAME"),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use base::go_flag::{END_OF_FLAGS, GoFlag, GoFlagError};
 use base::go_format::{parse_bool, parse_duration_nanos, parse_integer};
 use etcd_api::Url;
 
@@ -25,27 +26,22 @@ pub(super) struct Values {
 impl Values {
     /// Reads a command line. One dash is the same as two, and only a boolean needs `=` before its value.
     pub(super) fn from_arguments(words: &[String]) -> Result<Self, FlagError> {
-        let (mut values, mut words) = (Self::default(), words.iter());
-        while let Some(word) = words.next().filter(|word| *word != "--") {
-            let text = match word.strip_prefix("--").or_else(|| word.strip_prefix('-')) {
-                Some(text) => text,
+        let mut values = Self::default();
+        let mut words = words.iter();
+        while let Some(word) = words.next().filter(|word| *word != END_OF_FLAGS) {
+            let typed = match GoFlag::parse(word) {
+                Some(GoFlag { name: "h" | "help", .. }) => return Err(FlagError::Help),
+                Some(typed) => typed,
                 None if word == "gateway" || word == "grpc-proxy" => {
                     return Err(FlagError::Subcommand(word.clone()));
                 }
                 None => return Err(FlagError::NoFlag(word.clone())),
             };
-            let (name, value) =
-                text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
-            if name == "h" || name == "help" {
-                return Err(FlagError::Help);
-            }
-            let flag = find(name).ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
-            let value = match value {
-                Some(value) => value,
-                None if matches!(flag.kind, Kind::Bool | Kind::Ignored) => "true",
-                None => words.next().ok_or_else(|| FlagError::NoValue(name.to_owned()))?,
-            };
-            values.insert(flag, value)?;
+
+            let flag =
+                find(typed.name).ok_or_else(|| GoFlagError::Unknown(typed.name.to_owned()))?;
+            let is_switch = matches!(flag.kind, Kind::Bool | Kind::Ignored);
+            values.insert(flag, typed.take_value(is_switch, &mut words)?)?;
         }
         words.next().map_or(Ok(values), |word| Err(FlagError::NoFlag(word.clone())))
     }
