@@ -26,9 +26,11 @@ pub mod http {
 
 /// Builds a node from the other modules, runs it, and stops it.
 pub mod node {
+    #[expect(deprecated, reason = "it is a part of a release")]
+    pub use node::validate;
     pub use node::{
         NodeError, RaftServer, RecoverMode, RecoverOptions, RecoveryReport, RemoveNetworksError,
-        close_kept_ports, find_admin_socket, primary_gossip_key, recover, remove_networks, run,
-        validate,
+        check_config, close_kept_ports, find_admin_socket, primary_gossip_key, recover,
+        remove_networks, run,
     };
 }

@@ -7,12 +7,30 @@
 //! Text in another encoding, such as Latin-1, is refused. A guess could change values without
 //! notice.
 
+use std::char::DecodeUtf16Error;
+
+/// Why a file is not text. The sentence says how to save it instead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the sentences explain the variants")]
+pub enum EncodingError {
+    #[error(
+        "line {line} has a null character, maybe because UTF-16 was appended to the file; save it as UTF-8"
+    )]
+    NullCharacter { line: usize },
+    #[error("line {line} is not UTF-8 (byte 0x{byte:02x}); save the file as UTF-8")]
+    NotUtf8 { line: usize, byte: u8 },
+    #[error("the file is UTF-16 with an odd number of bytes; save it as UTF-8")]
+    OddLength,
+    #[error("the file is invalid UTF-16 ({0}); save it as UTF-8")]
+    InvalidUtf16(DecodeUtf16Error),
+}
+
 /// Decodes a text file. The result has no byte-order mark.
 ///
 /// # Errors
 ///
 /// The text is neither UTF-8 nor UTF-16, or has null characters. The error names the line.
-pub fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
+pub fn decode_text(bytes: Vec<u8>) -> Result<String, EncodingError> {
     let mut text = match bytes.as_slice() {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => decode_utf16(&bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => decode_utf16(&bytes, u16::from_be_bytes)?,
@@ -22,11 +40,7 @@ pub fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
         text.remove(0);
     }
     match text.split_once('\0') {
-        Some((before, _)) => Err(format!(
-            "line {} has a null character, maybe because UTF-16 was appended to the file; save it \
-             as UTF-8",
-            before.split('\n').count()
-        )),
+        Some((before, _)) => Err(EncodingError::NullCharacter { line: before.split('\n').count() }),
         None => Ok(text),
     }
 }
@@ -44,24 +58,24 @@ pub fn decode_pem(bytes: &[u8]) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-fn decode_utf8(bytes: Vec<u8>) -> Result<String, String> {
+fn decode_utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
     String::from_utf8(bytes).map_err(|error| {
         let valid = error.utf8_error().valid_up_to();
         let (before, after) = error.as_bytes().split_at(valid);
         let line = before.split(|byte| *byte == b'\n').count();
         let byte = after.first().copied().unwrap_or_default();
-        format!("line {line} is not UTF-8 (byte 0x{byte:02x}); save the file as UTF-8")
+        EncodingError::NotUtf8 { line, byte }
     })
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     if !rest.is_empty() {
-        return Err("the file is UTF-16 with an odd number of bytes; save it as UTF-8".to_owned());
+        return Err(EncodingError::OddLength);
     }
     char::decode_utf16(pairs.iter().map(|pair| unit(*pair)))
         .collect::<Result<_, _>>()
-        .map_err(|error| format!("the file is invalid UTF-16 ({error}); save it as UTF-8"))
+        .map_err(EncodingError::InvalidUtf16)
 }
 
 #[cfg(test)]
@@ -118,7 +132,7 @@ mod tests {
             (b"{\0}", "the file is UTF-16 with an odd number of bytes"),
             (b"\xff\xfe\x00\xd8", "the file is invalid UTF-16"),
         ] {
-            let error = decode_text(bytes.to_vec()).unwrap_err();
+            let error = decode_text(bytes.to_vec()).unwrap_err().to_string();
             assert!(error.starts_with(why), "{error}");
             assert!(
                 error.ends_with("save the file as UTF-8") || error.ends_with("save it as UTF-8")

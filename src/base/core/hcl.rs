@@ -11,6 +11,15 @@ use crate::go_format::parse_integer;
 /// Maximum depth of nested objects and lists.
 const DEPTH_MAX: usize = 32;
 
+/// Why a text is not HCL.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {what}")]
+pub struct HclError {
+    /// The line with the mistake. The first one is 1.
+    pub line: usize,
+    what: String,
+}
+
 /// Parses a file into an object. A repeated block becomes a list of objects.
 ///
 /// Source: the HCL 1 specification, "Syntax".
@@ -18,7 +27,7 @@ const DEPTH_MAX: usize = 32;
 /// # Errors
 ///
 /// What is wrong, and in which line.
-pub fn parse(text: &str) -> Result<Value, String> {
+pub fn parse(text: &str) -> Result<Value, HclError> {
     Reader { rest: text, line: 1, depth: 0, is_strict: false }.body(None).map(Value::Object)
 }
 
@@ -27,7 +36,7 @@ pub fn parse(text: &str) -> Result<Value, String> {
 /// # Errors
 ///
 /// What is wrong, and in which line.
-pub fn parse_strictly(text: &str) -> Result<Value, String> {
+pub fn parse_strictly(text: &str) -> Result<Value, HclError> {
     Reader { rest: text, line: 1, depth: 0, is_strict: true }.body(None).map(Value::Object)
 }
 
@@ -40,7 +49,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Reads entries up to and including `end`, or to the end of the text for `None`.
-    fn body(&mut self, end: Option<char>) -> Result<Map<String, Value>, String> {
+    fn body(&mut self, end: Option<char>) -> Result<Map<String, Value>, HclError> {
         let mut map = Map::new();
         loop {
             self.skip_blanks()?;
@@ -58,7 +67,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads one attribute (a key, `=` and a value) or one block (keys and an object).
-    fn entry(&mut self, map: &mut Map<String, Value>) -> Result<(), String> {
+    fn entry(&mut self, map: &mut Map<String, Value>) -> Result<(), HclError> {
         let first = self.key()?;
         let mut labels = Vec::new();
         loop {
@@ -86,7 +95,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn add(&self, map: &mut Map<String, Value>, key: String, value: Value) -> Result<(), String> {
+    fn add(&self, map: &mut Map<String, Value>, key: String, value: Value) -> Result<(), HclError> {
         let is_block = |it: &Value| it.is_object() || it.is_array();
         if self.is_strict && map.get(&key).is_some_and(|old| !is_block(old) || !is_block(&value)) {
             return Err(self.wrong(&format!("{key:?} is set twice")));
@@ -95,7 +104,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn key(&mut self) -> Result<String, String> {
+    fn key(&mut self) -> Result<String, HclError> {
         match self.peek() {
             Some('"') => self.string(),
             Some(c) if is_word(c) => Ok(self.word().to_owned()),
@@ -104,7 +113,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn value(&mut self) -> Result<Value, String> {
+    fn value(&mut self) -> Result<Value, HclError> {
         self.skip_blanks()?;
         self.depth += 1;
         if self.depth > DEPTH_MAX {
@@ -129,7 +138,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    fn list(&mut self) -> Result<Value, String> {
+    fn list(&mut self) -> Result<Value, HclError> {
         let mut items = Vec::new();
         loop {
             self.skip_blanks()?;
@@ -150,7 +159,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn scalar(&mut self) -> Result<Value, String> {
+    fn scalar(&mut self) -> Result<Value, HclError> {
         let positive = self.peek() == Some('+');
         if positive {
             self.bump('+');
@@ -176,7 +185,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn string(&mut self) -> Result<String, String> {
+    fn string(&mut self) -> Result<String, HclError> {
         self.bump('"');
         let mut text = String::new();
         loop {
@@ -202,7 +211,7 @@ impl<'a> Reader<'a> {
 
     /// Reads `${…}` in a string, up to the brace that closes it. The text is kept as it is, with
     /// quotes and escapes. Source: observed behaviour of HCL 1.
-    fn interpolation(&mut self) -> Result<&'a str, String> {
+    fn interpolation(&mut self) -> Result<&'a str, HclError> {
         let mut open = 0_usize;
         for (at, c) in self.rest.char_indices() {
             match c {
@@ -238,7 +247,7 @@ impl<'a> Reader<'a> {
             .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
     }
 
-    fn escape(&mut self) -> Result<char, String> {
+    fn escape(&mut self) -> Result<char, HclError> {
         let Some(c) = self.peek() else { return Err(self.wrong("a string is not closed")) };
         self.bump(c);
         let digits = match c {
@@ -263,7 +272,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a heredoc: `<<END`, lines, `END`. With `<<-END`, the common indentation is removed.
-    fn heredoc(&mut self) -> Result<String, String> {
+    fn heredoc(&mut self) -> Result<String, HclError> {
         let Some(head) = self.rest.strip_prefix("<<") else {
             return Err(self.wrong("expected a value, found '<'"));
         };
@@ -298,7 +307,7 @@ impl<'a> Reader<'a> {
         Ok(text)
     }
 
-    fn skip_blanks(&mut self) -> Result<(), String> {
+    fn skip_blanks(&mut self) -> Result<(), HclError> {
         loop {
             match self.peek() {
                 Some(c) if c.is_whitespace() || c == '\u{feff}' => self.bump(c),
@@ -343,8 +352,8 @@ impl<'a> Reader<'a> {
         self.rest = self.rest.get(c.len_utf8()..).unwrap_or_default();
     }
 
-    fn wrong(&self, what: &str) -> String {
-        format!("line {}: {what}", self.line)
+    fn wrong(&self, what: &str) -> HclError {
+        HclError { line: self.line, what: what.to_owned() }
     }
 }
 
@@ -459,10 +468,10 @@ mod tests {
             ("a = <<E\nb", "line 2: <<E is not closed"),
         ];
         for (text, error) in table {
-            assert_eq!(parse(text), Err(error.to_owned()), "{text}");
+            assert_eq!(parse(text).unwrap_err().to_string(), error, "{text}");
         }
         let deep = format!("a = {}", "[".repeat(DEPTH_MAX + 1));
-        assert!(parse(&deep).unwrap_err().contains("nested deeper"));
+        assert!(parse(&deep).unwrap_err().to_string().contains("nested deeper"));
     }
 
     #[test]

@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use base::admin_socket::find_admin_socket;
+use base::encoding::decode_text;
 use base::environment::context_environment;
 use base::go_format::parse_bool;
-use config::{Environment, decode_text, environment};
+use config::{Environment, environment};
 
 use super::api::{Api, Login};
 use super::folder::{is_overridden, project_context};
@@ -179,7 +180,7 @@ impl Target {
         let read = |path: &String| {
             let failed = || format!("Error loading token file {path}");
             let bytes = std::fs::read(path).with_context(failed)?;
-            let text = decode_text(bytes).map_err(anyhow::Error::msg).with_context(failed)?;
+            let text = decode_text(bytes).with_context(failed)?;
             Ok(Some(text.trim().to_owned()))
         };
         match (&self.token, &self.token_file, &env.http_token, &env.http_token_file) {

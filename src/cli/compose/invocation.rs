@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use anyhow::{Context as _, Result, bail};
+use base::encoding::decode_text;
 use base::environment::all_variables;
 use clap::ValueEnum as _;
 use cli_base::columns::shown;
@@ -12,7 +13,6 @@ use cli_base::console::Console;
 use cli_base::folder::current_folder;
 use cli_base::target::Target;
 use compose::{Omitted, Options, Project};
-use config::decode_text;
 use deploy::Fleet;
 use fleet_types::api::{ContainerView, Manner};
 
@@ -378,7 +378,7 @@ impl Invocation {
         let failed = "Error reading the Compose file from standard input";
         let mut bytes = Vec::new();
         std::io::stdin().take(STDIN_BYTES_MAX).read_to_end(&mut bytes).context(failed)?;
-        let text = decode_text(bytes).map_err(anyhow::Error::msg).context(failed)?;
+        let text = decode_text(bytes).context(failed)?;
         Ok(self.stdin.get_or_init(|| text).clone())
     }
 }

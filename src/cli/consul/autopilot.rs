@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result};
 use cli_base::console::{Console, DONE};
 use cli_base::target::Servers;
-use config::{parse_duration, parse_integer};
+use config::{DurationError, read_duration, read_integer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -48,11 +48,11 @@ pub(super) struct SetConfig {
     last_contact_threshold: Option<String>,
     /// How many log entries a healthy server may be behind the leader.
     #[arg(long = "max-trailing-logs", value_name = "value")]
-    #[arg(value_parser = parse_integer::<u64>)]
+    #[arg(value_parser = read_integer::<u64>)]
     max_trailing_logs: Option<u64>,
     /// Do not remove failed servers if fewer than this many servers would remain.
     #[arg(long = "min-quorum", value_name = "value")]
-    #[arg(value_parser = parse_integer::<u64>)]
+    #[arg(value_parser = read_integer::<u64>)]
     min_quorum: Option<u64>,
     /// Node metadata with the redundancy zone, an enterprise feature of Consul.
     #[arg(long = "redundancy-zone-tag", value_name = "value")]
@@ -105,8 +105,8 @@ struct Configuration {
 }
 
 /// Checks that a text is a duration, and returns the text.
-fn duration_text(text: &str) -> Result<String, String> {
-    parse_duration(text).map(|_| text.to_owned())
+fn duration_text(text: &str) -> Result<String, DurationError> {
+    read_duration(text).map(|_| text.to_owned())
 }
 
 impl Autopilot {

@@ -13,7 +13,7 @@ use cli_base::child::interrupted;
 use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
 use cli_base::target::Target;
-use config::{format_duration, parse_duration};
+use config::{format_duration, read_duration};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -44,10 +44,10 @@ pub(super) struct Debug {
     #[arg(long, value_name = "value")]
     capture: Vec<String>,
     /// How long to capture, at least 10s.
-    #[arg(long, value_name = "duration", default_value = "2m", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "2m", value_parser = read_duration)]
     duration: Duration,
     /// Pause between two captures of metrics and logs, at least 5s.
-    #[arg(long, value_name = "duration", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "30s", value_parser = read_duration)]
     interval: Duration,
     /// Name of the archive, without .tar.gz; by default consul-debug- and the time.
     #[arg(long, value_name = "string")]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use cli_base::console::Console;
 use cli_base::target::Servers;
-use config::parse_duration;
+use config::read_duration;
 
 use super::event::Filters;
 use super::membership::usage;
@@ -36,10 +36,10 @@ pub(super) struct Exec {
     #[arg(long)]
     verbose: bool,
     /// How long to wait for responses.
-    #[arg(long, value_name = "duration", default_value = "2s", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "2s", value_parser = read_duration)]
     wait: Duration,
     /// How long to wait for replication before the request is sent.
-    #[arg(long = "wait-repl", value_name = "duration", default_value = "200ms", value_parser = parse_duration)]
+    #[arg(long = "wait-repl", value_name = "duration", default_value = "200ms", value_parser = read_duration)]
     wait_repl: Duration,
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
     args: Vec<String>,

@@ -12,7 +12,7 @@ use cli_base::input::{decode_base64, read_input};
 use cli_base::listing::{Listing, print_json};
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
-use config::parse_integer;
+use config::read_integer;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
@@ -83,11 +83,11 @@ pub(super) struct Put {
     cas: bool,
     /// Number to store with the value.
     #[arg(long, value_name = "uint", default_value_t = 0)]
-    #[arg(value_parser = parse_integer::<u64>)]
+    #[arg(value_parser = read_integer::<u64>)]
     flags: u64,
     /// Index for --cas.
     #[arg(long = "modify-index", value_name = "uint")]
-    #[arg(value_parser = parse_integer::<u64>)]
+    #[arg(value_parser = read_integer::<u64>)]
     modify_index: Option<u64>,
     /// Release the lock that --session holds on the key.
     #[arg(long)]
@@ -109,7 +109,7 @@ pub(super) struct Delete {
     cas: bool,
     /// Index for --cas.
     #[arg(long = "modify-index", value_name = "uint", default_value_t = 0)]
-    #[arg(value_parser = parse_integer::<u64>)]
+    #[arg(value_parser = read_integer::<u64>)]
     modify_index: u64,
     /// Delete all keys with the prefix.
     #[arg(long)]

@@ -1,6 +1,7 @@
 //! `kv export` and `kv import`: copies keys between clusters as JSON.
 
 use anyhow::{Context as _, Result};
+use base::encoding::decode_text;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cli_base::api::Api;
@@ -8,7 +9,6 @@ use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
 use cli_base::input::{decode_base64, read_input};
 use cli_base::target::Servers;
-use config::decode_text;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -146,7 +146,7 @@ impl Exported {
 /// Parses an export, or what the HTTP API returns for a prefix. As in Go, the case of field names
 /// does not matter, and `null` means an empty value.
 fn read_exported(data: Vec<u8>) -> Result<Vec<Exported>, String> {
-    let text = decode_text(data)?;
+    let text = decode_text(data).map_err(|error| error.to_string())?;
     let entries: Option<Vec<serde_json::Map<String, Value>>> =
         serde_json::from_str(&text).map_err(|error| error.to_string())?;
     let normalize = |entry: serde_json::Map<String, Value>| {

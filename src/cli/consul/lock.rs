@@ -11,7 +11,7 @@ use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
-use config::{parse_duration, parse_integer};
+use config::{read_duration, read_integer};
 use serde_json::json;
 use tokio::process::Child;
 
@@ -36,11 +36,11 @@ pub(super) struct Lock {
     child_exit_code: bool,
     /// How many times to retry a failed read of the lock, 1s apart, before the lock counts as lost.
     #[arg(long = "monitor-retry", value_name = "int", default_value_t = 3)]
-    #[arg(value_parser = parse_integer::<u32>)]
+    #[arg(value_parser = read_integer::<u32>)]
     monitor_retry: u32,
     /// How many clients may hold the lock at a time.
     #[arg(long = "n", value_name = "int", default_value_t = 1, allow_negative_numbers = true)]
-    #[arg(value_parser = parse_integer::<i64>)]
+    #[arg(value_parser = read_integer::<i64>)]
     holders: i64,
     /// Name of the session that holds the lock.
     #[arg(long, value_name = "name", default_value = "")]
@@ -52,10 +52,10 @@ pub(super) struct Lock {
     #[arg(long, value_name = "bool", action = ArgAction::Set, default_value_t = true)]
     shell: bool,
     /// How long to wait for the lock; 0 waits forever.
-    #[arg(long, value_name = "duration", default_value = "0", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "0", value_parser = read_duration)]
     timeout: Duration,
     /// Same as --timeout.
-    #[arg(long, value_name = "duration", default_value = "0", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "0", value_parser = read_duration)]
     r#try: Duration,
     /// Print each step.
     #[arg(long)]

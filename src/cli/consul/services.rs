@@ -8,7 +8,7 @@ use cli_base::answer::Answer;
 use cli_base::console::{Console, DONE};
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
-use config::{Definition, api_name, parse_integer, read_services};
+use config::{Definition, api_name, read_integer, read_services};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
@@ -50,7 +50,7 @@ pub(super) struct Register {
     name: Option<String>,
     /// Port of the service.
     #[arg(long, value_name = "port")]
-    #[arg(value_parser = parse_integer::<u16>)]
+    #[arg(value_parser = read_integer::<u16>)]
     port: Option<u16>,
     /// Tag of the service; may be repeated.
     #[arg(long, value_name = "tag")]

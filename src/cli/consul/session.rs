@@ -8,7 +8,7 @@ use cli_base::console::{Console, DONE};
 use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
-use config::{format_duration, parse_duration};
+use config::{format_duration, read_duration};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -149,7 +149,7 @@ impl Create {
             }
         };
         for (flag, text) in [("lock-delay", &self.lock_delay), ("ttl", &self.ttl)] {
-            if let Some(Err(why)) = text.as_deref().map(parse_duration) {
+            if let Some(Err(why)) = text.as_deref().map(read_duration) {
                 return console.fail(format_args!("--{flag}: {why}"));
             }
         }

@@ -180,7 +180,7 @@ impl Watch {
             name: self.name.clone(),
             ..WatchTarget::default()
         };
-        let view = target.view();
+        let view = target.to_view();
         let unexpected = self.flags_of_other_types();
         match view {
             Ok(_) if !unexpected.is_empty() => {
@@ -189,7 +189,7 @@ impl Watch {
             Ok(view) if view.mark == WatchCursor::Hash => {
                 bail!("Type {} is not supported in the CLI tool", self.kind)
             }
-            view => view.map_err(anyhow::Error::msg),
+            view => Ok(view?),
         }
     }
 

@@ -174,8 +174,7 @@ impl Add {
             );
         }
         let input = if std::io::stdin().is_terminal() { Vec::new() } else { read_input("-")? };
-        let input =
-            decode_text(input).map_err(anyhow::Error::msg).context("Error reading the key")?;
+        let input = decode_text(input).context("Error reading the key")?;
 
         let zone = self.zone(kind, input.trim())?;
         send(&self.target, ZoneChange::Add { name: name.clone(), zone }).await?;

@@ -8,7 +8,7 @@ use config::Config;
 ///
 /// Warnings are not printed here: the node logs them after it has opened its log.
 pub(super) fn load(args: &[String], console: &mut Console<'_>) -> Option<Config> {
-    let loaded = Config::load_checked(args, &node::validate);
+    let loaded = Config::load_with_rules(args, &node::check_config);
     // If standard error is closed, only the exit code reports the failure.
     if let Err(error) = &loaded {
         drop(console.because(Cause::of_config(error)).print_error(format_args!("==> {error}")));

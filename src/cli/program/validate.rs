@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cli_base::console::{Console, DONE};
 use cli_base::hints::Cause;
-use config::{Format, reference, validate};
+use config::{Format, reference, validate_files};
 
 /// The length of a gossip key in bytes.
 const KEY_BYTES: usize = 32;
@@ -63,7 +63,7 @@ impl Validate {
                 .fail("Must specify at least one config file or directory");
         }
         let paths: Vec<_> = self.args.iter().map(PathBuf::from).collect();
-        match validate(&paths, format, &node::validate) {
+        match validate_files(&paths, format, &node::check_config) {
             Err(error) => console
                 .because(Cause::of_config(&error))
                 .fail(format_args!("Config validation failed: {error}")),

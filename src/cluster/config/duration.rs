@@ -2,21 +2,33 @@
 
 use std::time::Duration;
 
-use units::duration::Notation;
 pub use units::duration::format;
+use units::duration::{InvalidDuration, Notation};
+
+/// Why a text is not a duration of the configuration. Each variant has the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DurationError {
+    /// It begins with a minus.
+    #[error("invalid duration {0:?}: it is negative")]
+    Negative(String),
+    /// It is not in Go's notation, or is too long.
+    #[error("invalid duration {0:?}: {1}")]
+    Invalid(String, InvalidDuration),
+}
 
 /// Parses a duration: one or more numbers, each with a unit (`ns us µs ms s m h`), or a bare `0`.
 ///
 /// # Errors
 ///
 /// The unit is missing or unknown, the duration is negative, or it is longer than 292 years.
-pub fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration, DurationError> {
     if text.starts_with('-') {
-        return Err(format!("invalid duration {text:?}: it is negative"));
+        return Err(DurationError::Negative(text.to_owned()));
     }
     match units::duration::parse(text, Notation::Go) {
         Ok(nanos) => Ok(Duration::from_nanos(nanos.unsigned_abs())),
-        Err(why) => Err(format!("invalid duration {text:?}: {why}")),
+        Err(why) => Err(DurationError::Invalid(text.to_owned(), why)),
     }
 }
 
@@ -51,7 +63,7 @@ mod tests {
     #[test]
     fn invalid_and_negative_durations_are_refused() {
         for text in ["", "10", "s", "1x", "1s2", "-5s", "1.s.", "99999999999h", "1 s", "1d", "."] {
-            let error = parse(text).unwrap_err();
+            let error = parse(text).unwrap_err().to_string();
             assert!(error.starts_with("invalid duration"), "{text}: {error}");
         }
     }

@@ -1,14 +1,16 @@
 //! Reads all sources of the configuration and merges them in their order.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use base::config_error::Mistake;
+use base::encoding::decode_text;
 use base::hcl;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 use super::build::build;
-use super::decode_text;
 use super::definitions::{unregistered_parts, wrap_blocks_in_lists};
 use super::flags::Flags;
 use super::layer::{ConfigError, Layer};
@@ -22,7 +24,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const FOLDER_ENTRIES_MAX: usize = 4096;
 
 /// Validates values whose rules belong to other modules, such as the key in `encrypt`.
-pub type Rules<'a> = &'a dyn Fn(&Config) -> Result<(), String>;
+type Check<'a, E> = &'a dyn Fn(&Config) -> Result<(), E>;
 
 /// The syntax of a configuration file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +73,7 @@ impl Config {
     ///
     /// Source: Consul agent configuration, "Configuration Files".
     pub fn load(args: &[String]) -> Result<Self, ConfigError> {
-        Self::load_checked(args, &|_| Ok(()))
+        Self::load_with_rules(args, &|_| Ok::<(), Infallible>(()))
     }
 
     /// Like [`Config::load`], with further rules.
@@ -79,7 +81,10 @@ impl Config {
     /// # Errors
     ///
     /// Also that of `rules`, with the file that has the invalid value.
-    pub fn load_checked(args: &[String], rules: Rules<'_>) -> Result<Self, ConfigError> {
+    pub fn load_with_rules<E: Display>(
+        args: &[String],
+        rules: Check<'_, E>,
+    ) -> Result<Self, ConfigError> {
         let Sources { dev, layer, files, bind_file, warnings } = Sources::read(args)?;
         let config = checked(build(dev, layer, warnings), rules);
         let mut config = config.map_err(|error| files.locate(error, rules))?;
@@ -126,11 +131,11 @@ impl Sources {
 ///
 /// # Errors
 ///
-/// The same as for [`Config::load_checked`].
-pub fn validate(
+/// The same as for [`Config::load_with_rules`].
+pub fn validate_files<E: Display>(
     paths: &[PathBuf],
     format: Option<Format>,
-    rules: Rules<'_>,
+    rules: Check<'_, E>,
 ) -> Result<Config, ConfigError> {
     let mut warnings = Vec::new();
     let files = read_paths(paths, format, &mut warnings)?;
@@ -138,14 +143,17 @@ pub fn validate(
         .map_err(|error| files.locate(error, rules))
 }
 
-fn checked(built: Result<Config, ConfigError>, rules: Rules<'_>) -> Result<Config, ConfigError> {
+fn checked<E: Display>(
+    built: Result<Config, ConfigError>,
+    rules: Check<'_, E>,
+) -> Result<Config, ConfigError> {
     let config = built?;
     let is_invalid = |key: &String| {
         BASE64_STANDARD.decode(key).map_or(true, |key| ![16, 24, 32].contains(&key.len()))
     };
     let mistake =
         config.encrypt.key.as_ref().is_some_and(is_invalid).then_some(Mistake::InvalidKey);
-    rules(&config).map_err(|message| ConfigError { message, mistake })?;
+    rules(&config).map_err(|error| ConfigError { message: error.to_string(), mistake })?;
     Ok(config)
 }
 
@@ -168,7 +176,7 @@ impl Files {
 
     /// If there are several files, adds the name of the one that has this error by itself. Values
     /// are validated after the files are merged, because a later file may correct an earlier one.
-    fn locate(&self, error: ConfigError, rules: Rules<'_>) -> ConfigError {
+    fn locate<E: Display>(&self, error: ConfigError, rules: Check<'_, E>) -> ConfigError {
         let has_error = |layer: &Layer| {
             let mut alone = Layer::read(&serde_json::json!({"data_dir": "."})).unwrap_or_default();
             alone.merge(layer.clone());
@@ -246,7 +254,7 @@ fn read_file(
     }
     let bytes = std::fs::read(path).map_err(failed)?;
     let name = path.display().to_string();
-    let text = decode_text(bytes).map_err(|why| parse_failed(&name, &why))?;
+    let text = decode_text(bytes).map_err(|why| parse_failed(&name, &why.to_string()))?;
     parse(&name, &text, format, warnings)
 }
 
@@ -267,10 +275,8 @@ pub(super) fn parse(
         // JSON is a part of HCL 1, the version that Consul reads.
         Format::Hcl if text.trim_start().starts_with('{') => json().map(wrap_blocks_in_lists),
         // If lines end with CR alone, the first comment would hide the rest of the file.
-        Format::Hcl if !text.contains('\n') => {
-            hcl::parse(&text.replace('\r', "\n")).map(wrap_blocks_in_lists)
-        }
-        Format::Hcl => hcl::parse(text).map(wrap_blocks_in_lists),
+        Format::Hcl if !text.contains('\n') => parse_hcl(&text.replace('\r', "\n")),
+        Format::Hcl => parse_hcl(text),
     };
     let root = root.map_err(|why| parse_failed(name, &why))?;
     if root.is_null() {
@@ -280,6 +286,10 @@ pub(super) fn parse(
         Layer::read(&root).map_err(|why| parse_failed(name, &why.message).of(why.mistake))?;
     warnings.extend(unregistered_parts(name, &root));
     Ok(layer.with_file(name))
+}
+
+fn parse_hcl(text: &str) -> Result<Value, String> {
+    hcl::parse(text).map(wrap_blocks_in_lists).map_err(|error| error.to_string())
 }
 
 fn parse_failed(name: &str, why: &str) -> ConfigError {

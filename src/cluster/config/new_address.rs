@@ -11,7 +11,7 @@ use std::path::Path;
 use base::model::split_host_port;
 
 use super::interfaces::{HostAddress, holds, host_addresses};
-use super::own_address::{address_towards, choose, leads_out};
+use super::own_address::{choose, find_address_towards, leads_out};
 use super::values::Config;
 
 /// How a file of `portolan cluster` begins.
@@ -47,7 +47,7 @@ pub(super) fn follow_host(config: &mut Config, file: &Path) {
         return;
     }
     let mut others = config.retry_join.iter().filter_map(|it| split_host_port(it).0.parse().ok());
-    let towards = others.find_map(|other| address_towards(other).ok());
+    let towards = others.find_map(|other| find_address_towards(other).ok());
     if let Some(new) = successor(old, towards, &host_addresses().unwrap_or_default()) {
         config.bind_addr = new;
         let file = file.display();

@@ -10,20 +10,42 @@ use super::interfaces::{HostAddress, host_addresses};
 const INTERNAL: [&str; 9] =
     ["docker", "br-", "veth", "virbr", "podman", "cni", "cali", "flannel", "tailscale"];
 
+/// Why this host has no address for a purpose.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AddressError {
+    /// The system doesn't list the interfaces. The text has its reason.
+    #[error("{0}")]
+    Unlisted(String),
+    /// No interface leads out of this host.
+    #[error("this host has no IPv4 address that other hosts reach")]
+    NoAddress,
+    /// These addresses lead out of this host, and none of them has the default route.
+    #[error("this host has several addresses: {}", listed(.0))]
+    Several(Vec<IpAddr>),
+    /// There is no route to this address.
+    #[error("no way to {0}: {1}")]
+    NoRoute(IpAddr, std::io::Error),
+}
+
+fn listed(addresses: &[IpAddr]) -> String {
+    addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ")
+}
+
 /// Finds the address at which other hosts reach this one: that of the default route, or the only
 /// one that leads out of this host.
 ///
 /// # Errors
 ///
-/// There is none, or there are several. The text lists them.
-pub fn own_address() -> Result<IpAddr, String> {
-    choose(&host_addresses()?)
+/// There is none, or there are several.
+pub fn find_own_address() -> Result<IpAddr, AddressError> {
+    choose(&host_addresses().map_err(AddressError::Unlisted)?)
 }
 
 /// Finds the address from which this host would reach the internet over IPv6.
 pub fn own_ipv6_address() -> Option<IpAddr> {
     let anywhere = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, 1); // RFC 3849
-    match address_towards(anywhere.into()).ok()? {
+    match find_address_towards(anywhere.into()).ok()? {
         IpAddr::V6(own) if !own.is_unicast_link_local() && !own.is_loopback() => Some(own.into()),
         _ => None,
     }
@@ -34,13 +56,13 @@ pub fn own_ipv6_address() -> Option<IpAddr> {
 /// # Errors
 ///
 /// There is no route to `other`.
-pub fn address_towards(other: IpAddr) -> Result<IpAddr, String> {
+pub fn find_address_towards(other: IpAddr) -> Result<IpAddr, AddressError> {
     let any = if other.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let local = UdpSocket::bind(any).and_then(|socket| {
         socket.connect(SocketAddr::new(other, 9))?; // the port makes no difference
         socket.local_addr()
     });
-    match local.map_err(|error| format!("no way to {other}: {error}"))?.ip() {
+    match local.map_err(|error| AddressError::NoRoute(other, error))?.ip() {
         IpAddr::V6(own) => {
             let listing = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
             Ok(lasting_address(own, &listing).into())
@@ -69,14 +91,13 @@ pub(super) fn leads_out(one: &HostAddress) -> bool {
         && !INTERNAL.iter().any(|name| one.interface.starts_with(name))
 }
 
-pub(super) fn choose(all: &[HostAddress]) -> Result<IpAddr, String> {
+pub(super) fn choose(all: &[HostAddress]) -> Result<IpAddr, AddressError> {
     let found: Vec<_> = all.iter().filter(|one| one.address.is_ipv4() && leads_out(one)).collect();
     match (found.iter().find(|one| one.default), found.as_slice()) {
         (Some(one), _) | (None, [one]) => Ok(one.address),
-        (None, []) => Err("this host has no IPv4 address that other hosts reach".to_owned()),
+        (None, []) => Err(AddressError::NoAddress),
         (None, several) => {
-            let several: Vec<_> = several.iter().map(|one| one.address.to_string()).collect();
-            Err(format!("this host has several addresses: {}", several.join(", ")))
+            Err(AddressError::Several(several.iter().map(|one| one.address).collect()))
         }
     }
 }
@@ -111,16 +132,22 @@ mod tests {
         let (lan, vpn) = (host("eth0", "10.0.0.7", false), host("tun0", "10.8.0.2", false));
         let local = host("eth0", "fe80::1", false);
         let one = [lo.clone(), docker.clone(), local, lan.clone()];
-        assert_eq!(choose(&one), Ok(lan.address));
+        assert_eq!(choose(&one).unwrap(), lan.address);
         let several = [lan.clone(), vpn.clone()];
         let why = "this host has several addresses: 10.0.0.7, 10.8.0.2";
-        assert_eq!(choose(&several), Err(why.to_owned()));
-        assert_eq!(choose(&[lan, HostAddress { default: true, ..vpn.clone() }]), Ok(vpn.address));
+        assert_eq!(choose(&several).unwrap_err().to_string(), why);
+        assert_eq!(
+            choose(&[lan, HostAddress { default: true, ..vpn.clone() }]).unwrap(),
+            vpn.address
+        );
         assert!(choose(&[lo, docker]).is_err());
     }
 
     #[test]
     fn the_route_to_another_host_has_an_address() {
-        assert_eq!(address_towards("127.0.0.9".parse().unwrap()).unwrap().to_string(), "127.0.0.1");
+        assert_eq!(
+            find_address_towards("127.0.0.9".parse().unwrap()).unwrap().to_string(),
+            "127.0.0.1"
+        );
     }
 }

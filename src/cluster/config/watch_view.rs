@@ -65,6 +65,24 @@ pub enum WatchCursor {
     Hash,
 }
 
+/// Why a [`WatchTarget`] describes no request. The texts are Consul's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WatchError {
+    /// The type needs the field with this name.
+    #[error("Must specify a single {0} to watch")]
+    Missing(&'static str),
+    /// The type takes no filter.
+    #[error("Invalid parameters: [filter]")]
+    UnexpectedFilter,
+    /// Checks are selected either by their service or by their state.
+    #[error("Cannot specify service and state")]
+    ServiceAndState,
+    /// There is no type with this name.
+    #[error("Unsupported watch type: {0}")]
+    UnknownKind(String),
+}
+
 impl WatchTarget {
     /// Translates the target to a request.
     ///
@@ -73,11 +91,11 @@ impl WatchTarget {
     /// A required field is missing, or two exclude each other. The text is Consul's.
     ///
     /// Source: Consul, "Watches".
-    pub fn view(&self) -> Result<WatchView, String> {
+    pub fn to_view(&self) -> Result<WatchView, WatchError> {
         let mut view = self.plain_view()?;
         if !self.filter.is_empty() {
             if !["services", "nodes", "service", "checks"].contains(&self.kind.as_str()) {
-                return Err("Invalid parameters: [filter]".to_owned());
+                return Err(WatchError::UnexpectedFilter);
             }
             view.query.push(("filter", self.filter.clone()));
         }
@@ -90,7 +108,7 @@ impl WatchTarget {
         Ok(view)
     }
 
-    fn plain_view(&self) -> Result<WatchView, String> {
+    fn plain_view(&self) -> Result<WatchView, WatchError> {
         let named = |route: &'static str, name: &str| WatchView {
             route,
             name: name.to_owned(),
@@ -99,11 +117,10 @@ impl WatchTarget {
         let plain = |route| named(route, "");
         // Consul's client removes a slash before a key, too.
         let of_keys = |key: &str| named("kv/", key.strip_prefix('/').unwrap_or(key));
-        let missing = |what: &str| Err(format!("Must specify a single {what} to watch"));
         Ok(match self.kind.as_str() {
-            "key" if self.key.is_empty() => return missing("key"),
+            "key" if self.key.is_empty() => return Err(WatchError::Missing("key")),
             "key" => WatchView { one_key: true, keys: true, ..of_keys(&self.key) },
-            "keyprefix" if self.prefix.is_empty() => return missing("prefix"),
+            "keyprefix" if self.prefix.is_empty() => return Err(WatchError::Missing("prefix")),
             "keyprefix" => WatchView {
                 query: vec![("recurse", String::new())],
                 keys: true,
@@ -111,7 +128,7 @@ impl WatchTarget {
             },
             "services" => plain("catalog/services"),
             "nodes" => plain("catalog/nodes"),
-            "service" if self.service.is_empty() => return missing("service"),
+            "service" if self.service.is_empty() => return Err(WatchError::Missing("service")),
             "service" => {
                 let mut query: Vec<_> = self.tags.iter().map(|tag| ("tag", tag.clone())).collect();
                 if self.passing_only {
@@ -120,7 +137,7 @@ impl WatchTarget {
                 WatchView { query, ..named("health/service/", &self.service) }
             }
             "checks" if !self.service.is_empty() && !self.state.is_empty() => {
-                return Err("Cannot specify service and state".to_owned());
+                return Err(WatchError::ServiceAndState);
             }
             "checks" if !self.service.is_empty() => named("health/checks/", &self.service),
             "checks" if self.state.is_empty() => plain("health/state/any"),
@@ -136,7 +153,7 @@ impl WatchTarget {
             "agent_service" => {
                 WatchView { mark: WatchCursor::Hash, ..named("agent/service/", &self.service_id) }
             }
-            other => return Err(format!("Unsupported watch type: {other}")),
+            other => return Err(WatchError::UnknownKind(other.to_owned())),
         })
     }
 }

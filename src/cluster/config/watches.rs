@@ -229,7 +229,7 @@ fn view(fields: &mut Map<String, Value>) -> Result<WatchView, String> {
         "agent_service" => WatchTarget { service_id: take_text(fields, "service_id")?, ..target },
         _ => target,
     };
-    let view = target.view()?;
+    let view = target.to_view().map_err(|error| error.to_string())?;
     if fields.is_empty() {
         return Ok(view);
     }

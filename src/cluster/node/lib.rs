@@ -78,7 +78,9 @@ pub use keyring::primary_gossip_key;
 pub use options::{ELECTION, HEARTBEAT};
 pub use recover::{RecoveryPreview, preview_recovery, recover};
 pub use remove_networks::{RemoveNetworksError, remove_networks};
-pub use run::{run, runtimes, validate};
+#[expect(deprecated, reason = "it is a part of a release")]
+pub use run::validate;
+pub use run::{check_config, run, runtimes};
 pub use server::replica::{RaftServer, RecoverMode, RecoverOptions, RecoveryReport};
 pub use stopped::Remains;
 pub use stored_secrets::{StoredSecrets, stored_secrets};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base::atomic_file::AtomicFile;
 use base::model::MemberList;
 use base::reach::{Detours, Reach, tunnel_address};
-use config::{Config, address_towards, has_address};
+use config::{Config, find_address_towards, has_address};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
@@ -51,7 +51,7 @@ fn local_address(config: &Config) -> Option<IpAddr> {
         IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(), // RFC 5737
         IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(), // RFC 3849
     };
-    address_towards(anywhere).ok().filter(|address| !address.is_unspecified())
+    find_address_towards(anywhere).ok().filter(|address| !address.is_unspecified())
 }
 
 /// The public address of the other family. Only a host with a site listens there.

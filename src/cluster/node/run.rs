@@ -34,11 +34,20 @@ const START_GRACE: Duration = Duration::from_secs(3);
 /// # Errors
 ///
 /// The first reason for which a node would refuse to start.
-pub fn validate(config: &Config) -> Result<(), String> {
+pub fn check_config(config: &Config) -> Result<(), NodeError> {
     data_dir::validate(config)
         .and_then(|()| keyring::validate(config))
         .and_then(|()| Definitions::read(config, Scripts::On).map(drop))
-        .map_err(|error| error.to_string())
+}
+
+/// [`check_config`] with a text as its error.
+///
+/// # Errors
+///
+/// The text of that function's error.
+#[deprecated(note = "use `check_config`")]
+pub fn validate(config: &Config) -> Result<(), String> {
+    check_config(config).map_err(|error| error.to_string())
 }
 
 /// Runs a node until a signal stops it. `args` are the command line's arguments, from which

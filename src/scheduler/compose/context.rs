@@ -130,7 +130,8 @@ impl<'a> Context<'a> {
             return Err(place.error(format!("the file is larger than {limit}; split it")));
         }
         self.spend(0, bytes.len(), &place)?;
-        let text = base::encoding::decode_text(bytes).map_err(|message| place.error(message))?;
+        let text =
+            base::encoding::decode_text(bytes).map_err(|error| place.error(error.to_string()))?;
         Ok(Source { place, text })
     }
 

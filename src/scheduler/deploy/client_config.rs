@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use base::encoding::decode_text;
+use base::encoding::{EncodingError, decode_text};
 use base::environment::all_variables;
 use serde_json::{Map, Value};
 use tokio::io::AsyncReadExt as _;
@@ -25,7 +25,7 @@ pub(crate) enum ConfigError {
     #[error("it is larger than {FILE_BYTES_MAX} bytes")]
     TooLarge,
     #[error("{0}")]
-    Encoding(String),
+    Encoding(EncodingError),
     /// Errors of syntax quote nothing.
     #[error("unexpected JSON: {0}")]
     Syntax(serde_json::Error),

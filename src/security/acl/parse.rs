@@ -124,7 +124,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed, BadRules> {
     let value = if text.trim_start().starts_with('{') {
         serde_json::from_str(text).map(|Unique(value)| value).map_err(|error| error.to_string())
     } else {
-        hcl::parse_strictly(text)
+        hcl::parse_strictly(text).map_err(|error| error.to_string())
     };
     let (value, mut parsed) = (value.map_err(BadRules)?, Parsed::default());
     for (word, value) in entries("a policy", &value)? {

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use base::atomic_file::AtomicFile;
+use base::encoding::decode_text;
 use base::environment::context_environment;
-use config::decode_text;
 use serde::{Deserialize, Serialize};
 
 use super::learning::Learned;
@@ -55,7 +55,7 @@ impl Contexts {
     pub(crate) fn load() -> Result<Self> {
         let Some(file) = file().filter(|file| file.exists()) else { return Ok(Self::default()) };
         let read = || -> Result<Self> {
-            let text = decode_text(std::fs::read(&file)?).map_err(anyhow::Error::msg)?;
+            let text = decode_text(std::fs::read(&file)?)?;
             Ok(serde_json::from_str(&text)?)
         };
         read().with_context(|| format!("Error reading {}", file.display()))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use cli_base::api::Api;
-use config::parse_duration;
+use config::read_duration;
 use serde_json::json;
 
 use super::commands::{Agent, given, write};
@@ -83,7 +83,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "text", default_value = "")]
     description: String,
     /// Let the token expire after this time.
-    #[arg(long = "expires-ttl", value_name = "duration", value_parser = parse_duration)]
+    #[arg(long = "expires-ttl", value_name = "duration", value_parser = read_duration)]
     expires_ttl: Option<Duration>,
     /// Mark the token as one of this datacenter alone.
     #[arg(long)]

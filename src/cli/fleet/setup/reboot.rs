@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use cli_base::columns::shown;
 use cli_base::console::{Console, DONE};
 use cli_base::remote::Destination;
-use config::parse_duration;
+use config::read_duration;
 use fleet_types::ingress::{IngressView, NameView};
 use fleet_types::labels::HOST_REBOOT;
 use fleet_types::what_if::{Effect, Forecast, Harm, Target};
@@ -52,7 +52,7 @@ pub struct Reboot {
     #[arg(long = "dry-run")]
     dry_run: bool,
     /// How long to wait for a host, and for the cluster before and after it.
-    #[arg(long, value_name = "duration", default_value = "15m", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "15m", value_parser = read_duration)]
     timeout: Duration,
     /// Login for a host that was not added from this machine, if ssh can't reach it at its address in the cluster.
     #[arg(long, value_name = "USER@HOST")]

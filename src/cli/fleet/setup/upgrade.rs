@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use cli_base::console::{Console, DONE};
 use cli_base::remote::Destination;
-use config::parse_duration;
+use config::read_duration;
 use tokio::time::sleep;
 
 use super::cluster::{Member, open_server};
@@ -39,7 +39,7 @@ pub struct Upgrade {
     #[command(flatten)]
     provisioning: Provisioning,
     /// How long to wait for the cluster before and after each host.
-    #[arg(long, value_name = "duration", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "5m", value_parser = read_duration)]
     timeout: Duration,
     /// Logins for hosts that were not added from this machine, if ssh can't reach them at their addresses in the cluster.
     #[arg(value_name = "USER@HOST")]

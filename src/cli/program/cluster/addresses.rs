@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use anyhow::{Result, anyhow, bail};
 use base::reach::{Reach, is_private};
 use base::time::random;
-use config::{default_route_address, has_address, own_address, own_ipv6_address};
+use config::{default_route_address, find_own_address, has_address, own_ipv6_address};
 
 use super::place::Place;
 
@@ -75,7 +75,7 @@ impl Facts {
     pub(super) fn of_first(place: &Place) -> Result<Self> {
         let facts = Self::new(place, || {
             let only_ipv6 = own_ipv6_address().filter(|_| default_route_address().is_none());
-            let found = own_address().or_else(|why| only_ipv6.ok_or(why));
+            let found = find_own_address().or_else(|why| only_ipv6.ok_or(why));
             found.map_err(|why| anyhow!("{why}. Choose one with --bind=ADDRESS"))
         })?;
         if facts.local.is_unspecified() {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use base::encoding::decode_text;
 use base::environment::all_variables;
 use base::time::wall_seconds;
 use cli_base::answer::Answer;
@@ -18,7 +19,6 @@ use cli_base::console::Console;
 use cli_base::payload::Payload;
 use cli_fleet::backup::{ask, read_target, recover};
 use cli_fleet::hosts::remove_all_but;
-use config::decode_text;
 use deploy::Fleet;
 use engines::backups::{FoundHistory, Histories, ONLY_NAME};
 use fleet_types::backups::{BackupCommand, Target, age};
@@ -232,7 +232,7 @@ fn read_password(file: Option<&Path>, console: &mut Console<'_>) -> Result<Strin
     if let Some(file) = file {
         let bytes =
             std::fs::read(file).with_context(|| format!("Error reading {}", file.display()))?;
-        return decode_text(bytes).map_err(anyhow::Error::msg);
+        return Ok(decode_text(bytes)?);
     } else if let Some((_, password)) = all_variables().find(|(name, _)| name == "RESTIC_PASSWORD")
     {
         return Ok(password);

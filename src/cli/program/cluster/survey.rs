@@ -9,7 +9,7 @@ use base::model::Member;
 use base::reach::{Reach, is_private};
 use base::seal::Keyring;
 use cli_base::join_line::ClusterToken;
-use config::{SiteOptions, address_towards, has_address};
+use config::{SiteOptions, find_address_towards, has_address};
 use futures::future::join_all;
 use gossip::{Introduction, Newcomer};
 use overlay::{PROBING_FORMAT, networks_format};
@@ -42,7 +42,8 @@ pub(super) async fn survey(
     token: &ClusterToken,
     is_outbound_only: bool,
 ) -> Result<Survey> {
-    let routed = token.addresses().find(|at| address_towards(*at).is_ok()).unwrap_or(token.address);
+    let routed =
+        token.addresses().find(|at| find_address_towards(*at).is_ok()).unwrap_or(token.address);
     let mut facts = Facts::new(place, || local_towards(routed))?;
     facts.is_outbound_only = is_outbound_only;
     if facts.chosen.unwrap_or(facts.local) == token.address {
@@ -106,7 +107,7 @@ fn is_outdated(member: &Member) -> bool {
 }
 
 fn local_towards(member: IpAddr) -> Result<IpAddr> {
-    address_towards(member).map_err(|why| {
+    find_address_towards(member).map_err(|why| {
         let family = if member.is_ipv4() { "IPv4" } else { "IPv6" };
         anyhow!(
             "{why}. If this host has no {family}, use the join line of a server that has both IPv4 and IPv6"

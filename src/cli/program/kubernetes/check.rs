@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use cli_base::api::Api;
 use cli_base::console::{Console, DONE};
 use cli_base::target::Target;
-use config::parse_duration;
+use config::read_duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The pause between two attempts.
@@ -23,7 +23,7 @@ pub(crate) struct Check {
     #[arg(long, value_name = "number", default_value_t = 1)]
     servers: usize,
     /// How long to repeat the check, because a new server votes only after a while.
-    #[arg(long, value_name = "duration", default_value = "2m", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "2m", value_parser = read_duration)]
     wait: Duration,
 }
 

@@ -19,7 +19,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use cli_base::console::{Console, DONE};
 use client::Secret;
-use config::parse_duration;
+use config::read_duration;
 use node::StoredSecrets;
 use node::kubernetes::{ACCOUNT_FOLDER, Kubernetes};
 use serde_json::{Value, json};
@@ -68,7 +68,7 @@ pub(crate) struct Secrets {
     #[arg(long, value_name = "path", default_value = ACCOUNT_FOLDER)]
     account: PathBuf,
     /// How long to wait for a Secret. The failure then shows in the pod's status.
-    #[arg(long, value_name = "duration", default_value = "3m", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "3m", value_parser = read_duration)]
     wait: Duration,
 }
 

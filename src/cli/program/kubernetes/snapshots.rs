@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use base::time::wall_seconds;
 use cli_base::console::{Console, DONE};
 use cli_base::target::Target;
-use config::parse_duration;
+use config::read_duration;
 use reqwest::Method;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -38,7 +38,7 @@ pub(crate) struct Schedule {
     #[arg(long, value_name = "name", default_value = "server")]
     name: String,
     /// Time between two snapshots.
-    #[arg(long, value_name = "duration", default_value = "1h", value_parser = parse_duration)]
+    #[arg(long, value_name = "duration", default_value = "1h", value_parser = read_duration)]
     every: Duration,
     /// Number of this server's snapshots to keep.
     #[arg(long, value_name = "number", default_value = "24")]

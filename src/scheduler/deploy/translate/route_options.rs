@@ -162,7 +162,8 @@ impl Draft<'_> {
             return Err(self.refuse(key, "basic_auth takes the name of an entry in secrets"));
         };
         let refuse = |why: String| self.refuse(key, &format!("in the secret {name}, {why}"));
-        let text = base::encoding::decode_text(self.route_secret(key, name)?).map_err(refuse)?;
+        let text = base::encoding::decode_text(self.route_secret(key, name)?);
+        let text = text.map_err(|error| refuse(error.to_string()))?;
         Users::parse(&text).map_err(|error| refuse(error.to_string()))
     }
 }
