@@ -252,7 +252,7 @@ pub(super) async fn refusal(inner: &Inner, request: &ExchangeRequest) -> Option<
 /// the configured and the saved addresses. A server must not take part in Raft before this function
 /// returns.
 pub async fn wait_for_node_id(options: &Options) {
-    let Ok(me) = identity(&options.me) else { return }; // `Gossip::start` reports the error
+    let Ok(me) = identity(&options.me) else { return }; // `Gossip::launch` reports the error
     let query = IdQuery::new(me, &options.me, Streams::new(options.keyring.clone(), LABEL));
     let saved =
         persist::load_addresses(options.members_file.as_deref()).into_iter().take(SAVED_ASKED_MAX);

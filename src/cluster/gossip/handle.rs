@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::admission::Admission;
+use super::error::{JoinError, StartError};
 use super::identity::Identity;
 use super::keyring::{KeyringOperation, KeyringReport, KeyringRequest, KeyringResponse};
 use super::member_table::{Profile, without_replaced};
@@ -146,34 +147,22 @@ impl Gossip {
     /// Starts to listen, to probe other members and to join. `members` receives each change of the
     /// member list. The list contains this member as soon as the function returns.
     ///
+    /// `detours` has the addresses of the members that this one doesn't reach where they advertise.
+    ///
     /// # Errors
     ///
     /// The name and tags of this member are too long, or its address or id is invalid.
-    pub fn start(
-        options: Options,
-        sockets: Sockets,
-        members: watch::Sender<MemberList>,
-        tasks: &Tasks,
-    ) -> Result<Self, String> {
-        Self::start_with_detours(options, sockets, members, Detours::default(), tasks)
-    }
-
-    /// Like [`Gossip::start`], for a member that reaches some others at addresses which they don't advertise.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Gossip::start`].
-    pub fn start_with_detours(
+    pub fn launch(
         options: Options,
         sockets: Sockets,
         members: watch::Sender<MemberList>,
         detours: Detours,
         tasks: &Tasks,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, StartError> {
         let me = identity(&options.me)?;
         let profile = Profile { revision: 1, member: Arc::new(options.me.clone()) };
         if !profile.fits() {
-            return Err("the name and the tags of this node are too long for a packet".to_owned());
+            return Err(StartError::ProfileTooLong);
         }
         let membership = Mutex::new(Membership::new(me, profile, time::now(), time::random()));
         let inner = Inner {
@@ -258,7 +247,7 @@ impl Gossip {
     ///
     /// No member answered, or another living agent has the id of this agent. The text gives the
     /// reasons.
-    pub async fn join(&self, addresses: &[String]) -> Result<usize, String> {
+    pub async fn join_addresses(&self, addresses: &[String]) -> Result<usize, JoinError> {
         join::join(&self.inner, addresses).await
     }
 
@@ -358,9 +347,10 @@ impl Gossip {
 }
 
 /// The identity of a member for the failure detector.
-pub(super) fn identity(me: &Member) -> Result<Identity, String> {
+pub(super) fn identity(me: &Member) -> Result<Identity, StartError> {
     let ip = me.address.parse::<IpAddr>();
-    let ip = ip.map_err(|_source| format!("{:?} is not an IP address", me.address))?;
-    let id = Uuid::parse_str(&me.id).map_err(|error| format!("{:?}: {error}", me.id))?;
+    let ip = ip.map_err(|_source| StartError::InvalidAddress(me.address.clone()))?;
+    let id = Uuid::parse_str(&me.id)
+        .map_err(|error| StartError::InvalidId(me.id.clone(), error.to_string()))?;
     Ok(Identity { generation: me.generation, address: SocketAddr::new(ip, me.port), id })
 }

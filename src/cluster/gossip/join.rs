@@ -12,6 +12,7 @@ use base::time;
 use futures::StreamExt as _;
 
 use super::call::{CALLS_MAX, JOIN_TIMEOUT, REFUSED, call_within};
+use super::error::JoinError;
 use super::handle::Inner;
 use super::merge::Scope;
 use super::{admission, cluster, persist};
@@ -34,8 +35,11 @@ impl Calls {
         (!self.errors.is_empty()).then(|| self.errors.join("; "))
     }
 
-    fn into_result(self) -> Result<usize, String> {
-        self.error().filter(|_| self.answered == 0).map_or(Ok(self.answered), Err)
+    fn into_result(self) -> Result<usize, JoinError> {
+        if self.answered == 0 && !self.errors.is_empty() {
+            return Err(JoinError { reasons: self.errors });
+        }
+        Ok(self.answered)
     }
 }
 
@@ -47,7 +51,10 @@ pub(super) async fn join_at_start(inner: Arc<Inner>, shutdown: Shutdown) {
     if !options.join_once.is_empty()
         && let Err(error) = join(&inner, &options.join_once).await
     {
-        tracing::error!(error, "no agent of start_join answered; this agent stops");
+        tracing::error!(
+            error = error.to_string(),
+            "no agent of start_join answered; this agent stops"
+        );
         inner.join_failure.send_replace(Some(format!("Failed to join: {error}")));
         return;
     }
@@ -72,6 +79,7 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
         inner.admission.lock().is_key_refused = calls.is_key_refused;
         inner.admission.lock().join_error = error;
         if let Err(error) = calls.into_result() {
+            let error = error.to_string();
             attempts += 1;
             if attempts == options.retry_max && !options.join.is_empty() {
                 tracing::error!(
@@ -103,7 +111,7 @@ pub(super) async fn join_until_found(inner: Arc<Inner>, mut shutdown: Shutdown) 
 ///
 /// No member answered or accepted this one, or another living agent has the id of this agent. The
 /// text gives the reasons.
-pub(super) async fn join(inner: &Arc<Inner>, addresses: &[String]) -> Result<usize, String> {
+pub(super) async fn join(inner: &Arc<Inner>, addresses: &[String]) -> Result<usize, JoinError> {
     call_all(inner, addresses).await.into_result()
 }
 

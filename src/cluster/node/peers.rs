@@ -264,8 +264,14 @@ mod tests {
             };
             let tasks = Tasks::new();
             let (sender, members) = watch::channel(Arc::from([]));
-            let gossip =
-                Gossip::start(options, gossip::Sockets { tcp, udp }, sender, &tasks).unwrap();
+            let gossip = Gossip::launch(
+                options,
+                gossip::Sockets { tcp, udp },
+                sender,
+                Detours::default(),
+                &tasks,
+            )
+            .unwrap();
             let addresses = Addresses::start(members, Detours::default(), folder.path(), &tasks);
             let peers = DirectPeers::start(identity, &gossip, addresses);
             Self { machine, address, gossip, peers, tasks, _folder: folder }
@@ -298,7 +304,7 @@ mod tests {
         assert!(active.peers.connect(&standby.machine).await.is_err());
         assert_eq!(active.peers.probe(&standby.machine).await, Probe::Answers);
 
-        active.gossip.join(&[standby.address.to_string()]).await.unwrap();
+        active.gossip.join_addresses(&[standby.address.to_string()]).await.unwrap();
         for agent in [&active, &standby] {
             let mut members = agent.peers.addresses.members.clone();
             members.wait_for(|members| members.len() == 2).await.unwrap();

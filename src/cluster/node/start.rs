@@ -117,9 +117,8 @@ impl Core {
             members.clone(),
         ));
         let detours = local.detours.clone();
-        let gossip =
-            Gossip::start_with_detours(options, gossip_sockets, members_sender, detours, &tasks)
-                .map_err(NodeError::Config)?;
+        let gossip = Gossip::launch(options, gossip_sockets, members_sender, detours, &tasks)
+            .map_err(|error| NodeError::Config(error.to_string()))?;
         tasks.spawn(relay::expired_members(expired, gossip.clone(), tasks.shutdown()));
 
         let (wake, own) = (Arc::new(Notify::new()), role.replica().map(|_| client.clone()));

@@ -63,8 +63,8 @@ pub(super) async fn join(call: Call) -> Outcome {
     let joined = if let Some(links) = links {
         links.join(&address).await.map_err(|why| why.to_string())
     } else {
-        let joined = call.backends.gossip.join(std::slice::from_ref(&address)).await;
-        joined.map(drop)
+        let joined = call.backends.gossip.join_addresses(std::slice::from_ref(&address)).await;
+        joined.map(drop).map_err(|why| why.to_string())
     };
     match joined {
         Ok(()) => Ok(Output::empty()),
