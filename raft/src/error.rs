@@ -4,6 +4,11 @@ use tokio::sync::watch;
 
 use crate::options::NodeId;
 
+/// [`crate::Inbound`] refuses a connection. The peer receives the reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConnectionRefusal(pub &'static str);
+
 /// This node can't go on: its disk failed or its data is damaged. The node stops answering.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]

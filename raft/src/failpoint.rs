@@ -1,7 +1,7 @@
 //! The failpoints of this crate. [`mod@support::failpoint`] says what a failpoint is.
 
 #[cfg(feature = "failpoints")]
-pub use support::failpoint::set;
+pub use support::failpoint::{FailpointError, set};
 pub use support::failpoint::{Point, fails, stops};
 
 /// Every failpoint of this crate.

@@ -18,7 +18,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::barrier::Waiter;
-use crate::error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
+use crate::error::{
+    BarrierError, CallError, ConnectionRefusal, Fault, MembershipError, ProposeError,
+};
 use crate::healing::{DataFolder, Healer, Scrubber, Storage};
 use crate::limits;
 use crate::liveness::{Contacts, Follower, Followers, Timeouts, Voter};
@@ -54,7 +56,11 @@ pub trait Inbound: Send + Sync + 'static {
     /// # Errors
     ///
     /// The reason for a refusal, which the peer receives.
-    fn admit(&self, _credentials: &[u8], _as_node: bool) -> Result<Option<Admitted>, String> {
+    fn admit(
+        &self,
+        _credentials: &[u8],
+        _as_node: bool,
+    ) -> Result<Option<Admitted>, ConnectionRefusal> {
         Ok(None)
     }
 
@@ -64,8 +70,8 @@ pub trait Inbound: Send + Sync + 'static {
     /// # Errors
     ///
     /// The reason for a refusal, which the peer receives.
-    fn admit_stream(&self, _credentials: &[u8]) -> Result<TakeStream, String> {
-        Err("this node accepts no streams".to_owned())
+    fn admit_stream(&self, _credentials: &[u8]) -> Result<TakeStream, ConnectionRefusal> {
+        Err(ConnectionRefusal("this node accepts no streams"))
     }
 }
 

@@ -108,7 +108,7 @@ mod types;
 mod wal;
 
 pub use damage::{Damage, ReadError};
-pub use error::{BarrierError, CallError, Fault, MembershipError, ProposeError};
+pub use error::{BarrierError, CallError, ConnectionRefusal, Fault, MembershipError, ProposeError};
 pub use handle::{Admitted, Inbound, Raft, TakeStream};
 pub use healing::{DataFolder, Holder, Incident, OnlyCopy, OpenError, Shortage, Storage, Waiting};
 pub use liveness::{Follower, Timeouts};

@@ -51,6 +51,21 @@ macro_rules! failpoint {
     ($name:literal $(, $error:expr)?) => {};
 }
 
+/// Why a failpoint can't be set.
+#[cfg(feature = "failpoints")]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FailpointError {
+    /// No failpoint has this name.
+    #[error("there is no failpoint {0:?}")]
+    Unknown(String),
+    /// The failpoint with this name can only stop or delay the process.
+    #[error("failpoint {0:?} can't return an error")]
+    Infallible(String),
+    /// The actions can't be parsed. The text says why.
+    #[error("{0}")]
+    Syntax(String),
+}
+
 /// Sets the actions of the failpoint `name`, which must be one of `points`. `actions` has the
 /// syntax of the crate `fail` (`sleep(ms)`, `pause`, `panic`, `return(text)`, `off`, and chains and
 /// counts of these). `error` is short for `return(injected)`. `abort` ends the process at this
@@ -60,23 +75,24 @@ macro_rules! failpoint {
 ///
 /// There is no such failpoint, it can't return errors, or the syntax is wrong.
 #[cfg(feature = "failpoints")]
-pub fn set(points: &[Point], name: &str, actions: &str) -> Result<(), String> {
+pub fn set(points: &[Point], name: &str, actions: &str) -> Result<(), FailpointError> {
     let point = points.iter().find(|point| point.name == name);
-    let point = point.ok_or_else(|| format!("there is no failpoint {name:?}"))?;
+    let point = point.ok_or_else(|| FailpointError::Unknown(name.to_owned()))?;
     let actions = actions.trim();
-    if let Some(nth) = abort_count(actions)? {
+    if let Some(nth) = abort_count(actions).map_err(FailpointError::Syntax)? {
         let passed = std::sync::atomic::AtomicU64::new(0);
         return fail::cfg_callback(name, move || {
             if passed.fetch_add(1, std::sync::atomic::Ordering::SeqCst) + 1 >= nth {
                 std::process::abort();
             }
-        });
+        })
+        .map_err(FailpointError::Syntax);
     }
     let actions = if actions == "error" { "return(injected)" } else { actions };
     if actions.contains("return") && !point.fails {
-        return Err(format!("failpoint {name:?} can't return an error"));
+        return Err(FailpointError::Infallible(name.to_owned()));
     }
-    fail::cfg(name, actions)
+    fail::cfg(name, actions).map_err(FailpointError::Syntax)
 }
 
 /// How often the process has to reach the failpoint until `abort` or `abort(n)` ends the process;

@@ -97,10 +97,14 @@ impl Server {
         let check = |hello: &Hello, credentials: &[u8]| {
             self.check(hello)?;
             if hello.purpose == Purpose::Stream {
-                take_stream = Some(self.inbound.admit_stream(credentials)?);
+                take_stream =
+                    Some(self.inbound.admit_stream(credentials).map_err(|refusal| refusal.0)?);
                 return Ok(());
             }
-            admitted = self.inbound.admit(credentials, hello.purpose != Purpose::Agent)?;
+            admitted = self
+                .inbound
+                .admit(credentials, hello.purpose != Purpose::Agent)
+                .map_err(|refusal| refusal.0)?;
             if hello.purpose == Purpose::Agent {
                 agent_permit = Some(self.agents.admit()?);
             }

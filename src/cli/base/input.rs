@@ -42,9 +42,18 @@ pub fn read_input(data: &str) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Why data is not base64, in Go's words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidBase64 {
+    #[error("illegal base64 data at input byte {0}")]
+    Byte(usize),
+    #[error("illegal base64 data: wrong padding")]
+    Padding,
+}
+
 /// Decodes base64 as Go does: line breaks are ignored, because base64(1) adds one after every 76
-/// characters. The error is Go's text.
-pub fn decode_base64(encoded: &[u8]) -> Result<Vec<u8>, String> {
+/// characters.
+pub fn decode_base64(encoded: &[u8]) -> Result<Vec<u8>, InvalidBase64> {
     use base64::DecodeError::{InvalidByte, InvalidLastSymbol, InvalidLength, InvalidPadding};
     let is_data = |byte: &u8| !matches!(byte, b'\r' | b'\n');
     let data: Vec<u8> = encoded.iter().copied().filter(is_data).collect();
@@ -52,9 +61,9 @@ pub fn decode_base64(encoded: &[u8]) -> Result<Vec<u8>, String> {
         InvalidByte(at, _) | InvalidLastSymbol { offset: at, .. } | InvalidLength(at) => {
             let mut places = encoded.iter().enumerate().filter(|(_, byte)| is_data(byte));
             let place = places.nth(at).map_or(encoded.len(), |(place, _)| place);
-            format!("illegal base64 data at input byte {place}")
+            InvalidBase64::Byte(place)
         }
-        InvalidPadding => "illegal base64 data: wrong padding".to_owned(),
+        InvalidPadding => InvalidBase64::Padding,
     })
 }
 
@@ -74,7 +83,7 @@ mod tests {
             ("aGVs\nb!8=", Err("illegal base64 data at input byte 6")),
             ("aGVs bG8=", Err("illegal base64 data at input byte 4")),
         ] {
-            let read = decode_base64(encoded.as_bytes());
+            let read = decode_base64(encoded.as_bytes()).map_err(|error| error.to_string());
             let read = read.as_deref().map_err(String::as_str);
             assert_eq!(read, decoded.map(str::as_bytes), "{encoded:?}");
         }

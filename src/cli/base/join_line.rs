@@ -26,6 +26,27 @@ const ALSO: &str = ",also=";
 pub const INTRODUCTION: &str =
     "Run this on each other host. Keep it secret, because it lets any host join:";
 
+/// Why a text is not a join line. No error quotes the line, because it is secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JoinLineError {
+    #[error("standard input has no join line")]
+    Absent,
+    #[error("the addresses at the end of the join line are not complete; copy all of it")]
+    CutAddresses,
+    #[error("the join line has three parts or four, with commas between them; copy all of it")]
+    TooFewParts,
+    #[error("the join line does not begin with an IP address")]
+    NoAddress,
+    #[error("the second part of the join line is not the name of a datacenter")]
+    NoDatacenter,
+    #[error("the key in the join line is not complete; copy all of it")]
+    CutKey,
+    #[error("the join line has more than four parts; copy only one line")]
+    TooManyParts,
+    #[error("the last part of the join line is not complete; copy all of it")]
+    CutInvitation,
+}
+
 /// What a host must know to join a cluster. As text: `ADDRESS,DATACENTER,KEY[,AUTHORITY.SECRET][,also=ADDRESSES][,wireguard]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterToken {
@@ -85,7 +106,7 @@ impl ClusterToken {
     }
 
     /// Reads the token from standard input. At a terminal, the input ends with its first line.
-    pub fn from_input() -> io::Result<Result<Self, &'static str>> {
+    pub fn from_input() -> io::Result<Result<Self, JoinLineError>> {
         let input = io::stdin().lock();
         let lines = if input.is_terminal() { 1 } else { usize::MAX };
         Self::find(input.take(INPUT_BYTES_MAX), lines)
@@ -93,8 +114,8 @@ impl ClusterToken {
 
     /// Finds a token at the end of one of the first `lines`. So the input may be the token, the
     /// command with the token, or all that `cluster token` prints.
-    fn find(input: impl BufRead, lines: usize) -> io::Result<Result<Self, &'static str>> {
-        let mut found = Err("standard input has no join line");
+    fn find(input: impl BufRead, lines: usize) -> io::Result<Result<Self, JoinLineError>> {
+        let mut found = Err(JoinLineError::Absent);
         for line in input.lines().take(lines) {
             found = line?.split_whitespace().last().map_or(found, str::parse);
             if found.is_ok() {
@@ -117,38 +138,34 @@ impl fmt::Display for ClusterToken {
 }
 
 impl FromStr for ClusterToken {
-    type Err = &'static str;
+    type Err = JoinLineError;
 
-    fn from_str(text: &str) -> Result<Self, &'static str> {
+    fn from_str(text: &str) -> Result<Self, JoinLineError> {
         let text = text.trim();
         let line = text.strip_suffix(WIREGUARD).unwrap_or(text);
         let (line, others) = line.split_once(ALSO).unwrap_or((line, ""));
         let Ok(other_addresses) = others.split_terminator('+').map(str::parse).collect() else {
-            return Err(
-                "the addresses at the end of the join line are not complete; copy all of it",
-            );
+            return Err(JoinLineError::CutAddresses);
         };
         let parts: Vec<_> = line.split(',').collect();
         let [address, datacenter, key, rest @ ..] = parts.as_slice() else {
-            return Err(
-                "the join line has three parts or four, with commas between them; copy all of it",
-            );
+            return Err(JoinLineError::TooFewParts);
         };
         let Ok(address) = address.parse() else {
-            return Err("the join line does not begin with an IP address");
+            return Err(JoinLineError::NoAddress);
         };
         let allowed = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '_');
         if datacenter.is_empty() || !datacenter.chars().all(allowed) {
-            return Err("the second part of the join line is not the name of a datacenter");
+            return Err(JoinLineError::NoDatacenter);
         }
         let bytes = BASE64_STANDARD.decode(key).unwrap_or_default();
         if !matches!(bytes.len(), 16 | 24 | 32) {
-            return Err("the key in the join line is not complete; copy all of it");
+            return Err(JoinLineError::CutKey);
         }
         let invitation = match rest {
             [] => None,
             [last] => Some(last.parse()?),
-            _ => return Err("the join line has more than four parts; copy only one line"),
+            _ => return Err(JoinLineError::TooManyParts),
         };
         Ok(Self {
             address,
@@ -162,9 +179,9 @@ impl FromStr for ClusterToken {
 }
 
 impl FromStr for Invitation {
-    type Err = &'static str;
+    type Err = JoinLineError;
 
-    fn from_str(text: &str) -> Result<Self, &'static str> {
+    fn from_str(text: &str) -> Result<Self, JoinLineError> {
         let is_secret =
             |it: &str| it.len() >= SECRET_CHARS_MIN && it.bytes().all(|it| it.is_ascii_graphic());
         match text.split_once('.') {
@@ -173,7 +190,7 @@ impl FromStr for Invitation {
             {
                 Ok(Self { authority: authority.to_owned(), secret: Secret(secret.to_owned()) })
             }
-            _ => Err("the last part of the join line is not complete; copy all of it"),
+            _ => Err(JoinLineError::CutInvitation),
         }
     }
 }
@@ -205,8 +222,8 @@ mod tests {
         {
             assert_eq!(find(&text).unwrap().to_string(), token);
         }
-        assert_eq!(find("\n"), Err("standard input has no join line"));
-        assert!(find("10.0.0.1,dc1,WbL6\n\n").unwrap_err().contains("not complete"));
+        assert_eq!(find("\n"), Err(JoinLineError::Absent));
+        assert!(find("10.0.0.1,dc1,WbL6\n\n").unwrap_err().to_string().contains("not complete"));
     }
 
     #[test]
@@ -231,7 +248,7 @@ mod tests {
             (&format!("10.0.0.1,dc1,{KEY},{}.WbL6", "a".repeat(24)), "last part"),
             (&format!("10.0.0.1,dc1,{KEY},a,b"), "more than four"),
         ] {
-            let error = text.parse::<ClusterToken>().unwrap_err();
+            let error = text.parse::<ClusterToken>().unwrap_err().to_string();
             assert!(error.contains(why), "{text}: {error}");
         }
     }

@@ -91,11 +91,12 @@ fn read_settings_at(
         ))
     })?;
     let names = Some(layer.text(&suites).trim()).filter(|names| !names.is_empty());
-    let cipher_suites = names.map(CipherSuites::named).transpose().map_err(|name| {
-        ConfigError::new(format!(
-            "{suites}: invalid tls cipher suites: unsupported cipher {name:?}"
-        ))
-    })?;
+    let cipher_suites =
+        names.map(CipherSuites::named).transpose().map_err(|tls::UnknownSuite(name)| {
+            ConfigError::new(format!(
+                "{suites}: invalid tls cipher suites: unsupported cipher {name:?}"
+            ))
+        })?;
     let incoming = key("verify_incoming");
     let is_weaker = incoming.starts_with("verify_incoming_") && !layer.switch(&incoming);
     let obsolete = cipher_suites.as_ref().map_or_default(|it| it.obsolete.join(", "));

@@ -119,6 +119,6 @@ mod control {
     fn set(line: &str) -> Result<(), String> {
         let (name, actions) =
             line.split_once('=').ok_or_else(|| format!("{line:?} is not name=actions"))?;
-        support::failpoint::set(&points(), name.trim(), actions)
+        support::failpoint::set(&points(), name.trim(), actions).map_err(|error| error.to_string())
     }
 }

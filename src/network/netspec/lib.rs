@@ -7,7 +7,7 @@ mod options;
 mod ports;
 mod reports;
 
-pub use options::{NetworkOptions, has_service_addresses};
+pub use options::{NetworkOptions, RefusedOption, has_service_addresses};
 pub use ports::{HostPort, PortProblems, Transport, service_id, split_service_id};
 pub use reports::{Problem, TrafficSwitch};
 

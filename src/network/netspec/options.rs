@@ -86,6 +86,20 @@ pub struct NetworkOptions {
     pub later: Map<String, Value>,
 }
 
+/// An option of `--opt` that can't have its effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the sentences explain the variants")]
+pub enum RefusedOption {
+    #[error(
+        "a network can't be encrypted alone; leave out --opt encrypted, and encrypt all with \
+         \"portolan secure --traffic\""
+    )]
+    Encrypted,
+    #[error("a network of the cluster can't have {name}={value}: {why}")]
+    Unsupported { name: String, value: String, why: String },
+}
+
 /// Whether services get virtual addresses in a network whose containers get theirs from this range.
 pub fn has_service_addresses(range: Ipv4Net) -> bool {
     range.prefix_len() <= SERVICES_LENGTH_MAX
@@ -116,14 +130,10 @@ impl NetworkOptions {
     /// # Errors
     ///
     /// The first such option, with the reason.
-    pub fn check_driver(&self, has_ipv6: bool, link: u32) -> Result<(), String> {
+    pub fn validate_driver(&self, has_ipv6: bool, link: u32) -> Result<(), RefusedOption> {
         for (name, value) in &self.driver {
             if name == "encrypted" {
-                return Err(
-                    "a network can't be encrypted alone; leave out --opt encrypted, and encrypt \
-                    all with \"portolan secure --traffic\""
-                        .to_owned(),
-                );
+                return Err(RefusedOption::Encrypted);
             }
             let Some(short) = name.strip_prefix(DOCKERS) else { continue };
             let why = match name.as_str() {
@@ -132,10 +142,24 @@ impl NetworkOptions {
                 _ => check_other(short, value, has_ipv6).map(str::to_owned),
             };
             if let Some(why) = why {
-                return Err(format!("a network of the cluster can't have {name}={value}: {why}"));
+                return Err(RefusedOption::Unsupported {
+                    name: name.clone(),
+                    value: value.clone(),
+                    why,
+                });
             }
         }
         Ok(())
+    }
+
+    /// [`Self::validate_driver`] with a text as its error.
+    ///
+    /// # Errors
+    ///
+    /// The text of that function's error.
+    #[deprecated(note = "use `validate_driver`")]
+    pub fn check_driver(&self, has_ipv6: bool, link: u32) -> Result<(), String> {
+        self.validate_driver(has_ipv6, link).map_err(|error| error.to_string())
     }
 }
 
@@ -192,11 +216,12 @@ mod tests {
             ("advertise_addr_ms", "100", None),
             ("bridge.of_tomorrow", "1", Some("not known")),
         ] {
-            let found = with(&format!("{DOCKERS}{name}"), value).check_driver(false, 1450).err();
+            let found = with(&format!("{DOCKERS}{name}"), value).validate_driver(false, 1450);
+            let found = found.err().map(|error| error.to_string());
             assert_eq!(found.is_some(), refusal.is_some(), "{name}={value}: {found:?}");
             assert!(found.unwrap_or_default().contains(refusal.unwrap_or_default()), "{name}");
         }
-        assert!(with(MTU, "1000").check_driver(true, 1450).is_err(), "too short for IPv6");
-        assert_eq!(with("team", "shop").check_driver(false, 1450), Ok(()));
+        assert!(with(MTU, "1000").validate_driver(true, 1450).is_err(), "too short for IPv6");
+        assert_eq!(with("team", "shop").validate_driver(false, 1450), Ok(()));
     }
 }

@@ -60,6 +60,7 @@ pub use ipv6::free_prefix as free_ipv6_prefix;
 pub use mac::parse_mac;
 pub use mac::{InvalidMac, read_mac};
 pub use names::Connection;
+pub use netspec::RefusedOption;
 pub use options::NetworkOptions;
 pub use plugin::{AGENT_SOCKET, ENGINE_SOCKET, handshake, open_socket};
 pub use plugin::{DRIVER, NETWORK_OPTION, refuse_plugin, serve_plugin};

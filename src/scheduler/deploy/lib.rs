@@ -59,7 +59,9 @@ pub use logs::FailureLogs;
 pub use pending::{Aftermath, ChangeReport, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, TakeOver};
 pub use standby_move::{MoveError, StandbyMove};
-pub use translate::{Context, DataPath, KEYS, TranslateError, Translated, own_volumes, translate};
+pub use translate::{
+    Context, DataPath, KEYS, TranslateError, Translated, UnsentTree, own_volumes, translate,
+};
 pub use transport::{AdminSocket, Reply, Request, Transport};
 pub use up::{Up, UpOptions, select};
 pub use waiter::Decider;

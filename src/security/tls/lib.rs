@@ -47,6 +47,6 @@ pub use credentials::{Credentials, Prepared};
 pub use explain::{Peer, explain};
 pub use files::{TlsError, labelled_pem, pem};
 pub use protocol::{FileRole, Protocol};
-pub use settings::{CipherSuites, Settings, Version};
+pub use settings::{CipherSuites, Settings, UnknownSuite, Version};
 pub use signature::Signature;
 pub use trust::{has_expired, is_valid_for};

@@ -82,13 +82,18 @@ impl Version {
     }
 }
 
+/// The name of a cipher suite that does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown suite {0}")]
+pub struct UnknownSuite(pub String);
+
 impl CipherSuites {
     /// Reads names that commas separate.
     ///
     /// # Errors
     ///
     /// The first name that is unknown.
-    pub fn named(names: &str) -> Result<Self, &str> {
+    pub fn named(names: &str) -> Result<Self, UnknownSuite> {
         let mut all = Self::default();
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let short = name.strip_prefix("TLS_ECDHE_").unwrap_or_default();
@@ -98,7 +103,7 @@ impl CipherSuites {
             match SUITES.iter().find(|(known, _)| is_it(known)) {
                 Some((_, suite)) => all.offered.push(*suite),
                 None if is_weak && name.starts_with("TLS_") => all.obsolete.push(name.to_owned()),
-                None => return Err(name),
+                None => return Err(UnknownSuite(name.to_owned())),
             }
         }
         Ok(all)
@@ -143,7 +148,10 @@ mod tests {
             TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384";
         let suites = CipherSuites::named(names).unwrap();
         assert_eq!((suites.offered.len(), suites.obsolete.len()), (3, 1));
-        assert_eq!(CipherSuites::named("TLS_RSA_WITH_RC4_128_SHA,AES"), Err("AES"));
+        assert_eq!(
+            CipherSuites::named("TLS_RSA_WITH_RC4_128_SHA,AES"),
+            Err(UnknownSuite("AES".to_owned()))
+        );
         let cipher_suites = CipherSuites::named("TLS_RSA_WITH_RC4_128_SHA").ok();
         assert_eq!(Settings { cipher_suites, ..Settings::default() }.versions(), FROM_1_3);
     }

@@ -187,7 +187,7 @@ impl Create {
         let reach = Facts::of_first(&self.place)?.decide();
         let name = self.datacenter.as_deref().or(former_name).unwrap_or("dc1");
         let text = format!("{},{name},{}", shown(&reach), random_key()?);
-        let mut token: ClusterToken = text.parse().map_err(|why: &str| anyhow!("{why}"))?;
+        let mut token: ClusterToken = text.parse()?;
         token.other_addresses = reach.addresses().skip(1).collect();
         let authority = random_secret();
         let fingerprint = Authority::new(&authority).fingerprint();

@@ -81,8 +81,9 @@ fn protocol(values: &Values) -> Result<tls::Settings, FlagError> {
         _ => {}
     }
     names.retain(|name| !SUITES_OF_TLS_13.contains(&name.as_str()));
-    let suites = CipherSuites::named(&names.join(","))
-        .map_err(|name| FlagError::invalid("cipher-suites", name, "unexpected TLS cipher suite"))?;
+    let suites = CipherSuites::named(&names.join(",")).map_err(|unknown| {
+        FlagError::invalid("cipher-suites", &unknown.0, "unexpected TLS cipher suite")
+    })?;
     let cipher_suites = values.is_set("cipher-suites").then_some(suites);
     Ok(tls::Settings { min_version, max_version, cipher_suites, ..tls::Settings::default() })
 }

@@ -142,7 +142,7 @@ fn protocol(values: &Values, prefix: &str) -> Result<tls::Settings, ConfigError>
         let has_tls13 = names.iter().any(is_tls13);
         names.retain(|name| !is_tls13(name) && !name.starts_with("TLS_DHE_"));
         let suites = CipherSuites::named(&names.join(","))
-            .map_err(|name| values.invalid(&key, format!("unknown suite {name}")))?;
+            .map_err(|unknown| values.invalid(&key, unknown.to_string()))?;
         // The server would start, and then refuse every client that has the same list.
         if !has_tls13 && suites.obsolete.len() == names.len() {
             let reason = "none of these suites is offered; add one with ECDHE and GCM, such as \

@@ -123,7 +123,7 @@ impl Overlay {
         let own = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;
         let link =
             self.inner.hosts.borrow().iter().flatten().map(|it| it.1.mtu).fold(own, u32::min);
-        options.check_driver(ipv6.is_some(), link)?;
+        options.validate_driver(ipv6.is_some(), link).map_err(|error| error.to_string())?;
         let stored = network.options();
         (options.range, options.ipam, options.of_docker) =
             (stored.range, stored.ipam.clone(), true);

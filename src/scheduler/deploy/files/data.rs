@@ -108,7 +108,7 @@ impl Files<'_> {
                     |why| DeployError::FilesNotSent {
                         name: name.clone(),
                         host: home.to_owned(),
-                        why,
+                        why: why.to_string(),
                     },
                 )?;
                 self.ask_home::<()>(Request::NoteSent(path.clone())).await?;

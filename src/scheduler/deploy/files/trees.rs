@@ -15,13 +15,13 @@ use fleet_types::api::Checkout;
 use super::work::Files;
 use crate::error::DeployError;
 use crate::images::Notice;
-use crate::translate::{Context, checkout};
+use crate::translate::{Context, UnsentTree, checkout};
 
 /// How often a path is read and sent if it changes meanwhile.
 const ATTEMPTS_MAX: usize = 3;
 
 /// A path's tree, or why it can't travel.
-pub(super) type Sent = std::result::Result<SentTree, String>;
+pub(super) type Sent = std::result::Result<SentTree, UnsentTree>;
 
 /// A tree that a host has.
 pub(super) struct SentTree {
@@ -89,8 +89,7 @@ impl Files<'_> {
             }
         }
         let file = changing.pop_first().filter(|file| !file.is_empty());
-        Ok(Err(file
-            .map_or("it keeps changing".into(), |file| format!("{file:?} in it keeps changing"))))
+        Ok(Err(file.map_or(UnsentTree::KeepsChanging, UnsentTree::FileKeepsChanging)))
     }
 }
 
@@ -109,18 +108,18 @@ fn content_id(nodes: &[Node], checkout: &Checkout) -> Result<String> {
 }
 
 /// Scans a path with the hashes that the last command has left in the user's cache. Without them it only takes longer.
-fn scan(path: PathBuf) -> std::result::Result<Offer, String> {
+fn scan(path: PathBuf) -> std::result::Result<Offer, UnsentTree> {
     let name = hash(path.as_os_str().as_encoded_bytes());
     let cache = context_environment().cache_home.map(|all| all.join("portolan/files").join(name));
     let stored = cache.as_ref().and_then(|cache| fs::read(cache).ok()).unwrap_or_default();
     let mut scanner: Scanner = serde_json::from_slice(&stored).unwrap_or_default();
-    let tree = scanner.scan(&path).map_err(|error| error.to_string())?;
+    let tree = scanner.scan(&path).map_err(|error| UnsentTree::Unreadable(error.to_string()))?;
     if let (Some(cache), Ok(new)) = (cache, serde_json::to_vec(&scanner))
         && new != stored
     {
         drop(store(&cache, &new));
     }
-    Ok(Offer { tree: tree.ok_or("it has vanished")?, path, is_store: false })
+    Ok(Offer { tree: tree.ok_or(UnsentTree::Vanished)?, path, is_store: false })
 }
 
 fn store(cache: &Path, bytes: &[u8]) -> io::Result<()> {

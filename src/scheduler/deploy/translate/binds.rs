@@ -182,8 +182,8 @@ impl Draft<'_> {
             (Err(PackError::TooLarge), Some(trees)) if may_be_tree => {
                 self.whole.large.insert(path.to_owned(), name.to_owned());
                 // The first translation only finds out which trees are needed.
-                let id = trees.get(path).cloned().unwrap_or_else(|| Ok(String::new()))?;
-                Ok((Vec::new(), Some(id)))
+                let id = trees.get(path).cloned().unwrap_or_else(|| Ok(String::new()));
+                Ok((Vec::new(), Some(id.map_err(|error| error.to_string())?)))
             }
             (Err(error @ PackError::TooLarge), None) if may_be_tree => {
                 Err(format!("{error}, and not all hosts are upgraded to send more"))

@@ -45,7 +45,7 @@ mod used_secrets;
 pub(crate) use binds::{is_kept, relative_name};
 pub use copies::own_volumes;
 pub use keys::KEYS;
-pub use project::{Context, DataPath, TranslateError, Translated, translate};
+pub use project::{Context, DataPath, TranslateError, Translated, UnsentTree, translate};
 pub(crate) use sender::checkout;
 pub(crate) use shared_volumes::relies_on_shared_key;
 pub(crate) use side_images::add_side_images;

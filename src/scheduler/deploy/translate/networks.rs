@@ -262,8 +262,8 @@ impl Draft<'_> {
             add_pool(&mut network, pool).map_err(|why| self.refuse_top(&key, why))?;
         }
         // The server compares the MTU with what the hosts can carry.
-        let checked = network.options.check_driver(network.has_ipv6, u16::MAX.into());
-        checked.map_err(|why| self.refuse_top(&at("driver_opts"), &why))?;
+        let checked = network.options.validate_driver(network.has_ipv6, u16::MAX.into());
+        checked.map_err(|why| self.refuse_top(&at("driver_opts"), &why.to_string()))?;
         self.whole.deployment.networks.insert(name.clone(), network);
         Ok((name, false))
     }

@@ -12,6 +12,23 @@ use super::deploy::architecture_in_go;
 use super::draft::Draft;
 use super::placement::Ties;
 
+/// Why a path can't travel to a host.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnsentTree {
+    /// It can't be scanned. The text has the scanner's reason.
+    #[error("{0}")]
+    Unreadable(String),
+    /// It no longer exists.
+    #[error("it has vanished")]
+    Vanished,
+    /// It has changed during each attempt.
+    #[error("it keeps changing")]
+    KeepsChanging,
+    /// This file in it has changed during an attempt, and no attempt has succeeded.
+    #[error("{0:?} in it keeps changing")]
+    FileKeepsChanging(String),
+}
+
 /// What the translation needs besides the project.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -33,7 +50,7 @@ pub struct Context {
     pub place: Option<engines::files::Place>,
     /// For each path that is too large for a template: the id of its tree, or why it can't travel. `None` if the
     /// fleet can't send trees.
-    pub trees: Option<BTreeMap<String, Result<String, String>>>,
+    pub trees: Option<BTreeMap<String, Result<String, UnsentTree>>>,
     /// For each of those trees, by its id: a hash of what all clones of a commit have in common.
     pub tree_contents: BTreeMap<String, String>,
     /// The read-only paths, by their names, that containers have written at that place. They stay data.

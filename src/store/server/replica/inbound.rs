@@ -17,7 +17,7 @@ use bytes::Bytes;
 use client::{Action, Credential, Request, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use raft::{Admitted, Inbound, NodeId, TakeStream};
+use raft::{Admitted, ConnectionRefusal, Inbound, NodeId, TakeStream};
 use tokio::runtime::Handle;
 use tokio::sync::{RwLock, Semaphore};
 use tokio::task::AbortHandle;
@@ -103,17 +103,21 @@ impl Inbound for RequestHandler {
         .boxed()
     }
 
-    fn admit(&self, credentials: &[u8], as_node: bool) -> Result<Option<Admitted>, String> {
+    fn admit(
+        &self,
+        credentials: &[u8],
+        as_node: bool,
+    ) -> Result<Option<Admitted>, ConnectionRefusal> {
         // An encryption without identities reports no credentials.
         let presented = codec::decode(credentials).unwrap_or(Presented::GossipKey { number: 0 });
-        let revoked = admit(&self.access, presented.clone(), as_node)?;
+        let revoked = admit(&self.access, presented.clone(), as_node).map_err(ConnectionRefusal)?;
         let inbound = Arc::new(Self { presented: Arc::new(presented), ..self.clone() });
         Ok(Some(Admitted { inbound, revoked }))
     }
 
-    fn admit_stream(&self, credentials: &[u8]) -> Result<TakeStream, String> {
+    fn admit_stream(&self, credentials: &[u8]) -> Result<TakeStream, ConnectionRefusal> {
         let presented = codec::decode(credentials).unwrap_or(Presented::GossipKey { number: 0 });
-        Ok(admit_callback(&self.access, &presented)?)
+        admit_callback(&self.access, &presented).map_err(ConnectionRefusal)
     }
 }
 

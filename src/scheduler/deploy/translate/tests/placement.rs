@@ -206,7 +206,8 @@ fn the_planner_learns_which_guesses_about_storage_may_be_overruled() {
 fn the_user_is_told_once_why_a_path_keeps_a_service_at_home() {
     let (folder, mut context) = (Folder::new(), at_home());
     let large = folder.load("", "").working_dir.join("large").display().to_string();
-    context.trees = Some([(large, Err("it is huge".to_owned()))].into());
+    context.trees =
+        Some([(large, Err(crate::UnsentTree::Unreadable("it is huge".to_owned())))].into());
     let keys = "volumes: ['./app.conf:/a', './large:/b:ro', './missing:/c']";
     let warnings = folder.translate(keys, "", &context).unwrap().warnings;
     assert!(warnings.len() == 2 && warnings[0].contains("add :ro"), "{warnings:?}");
