@@ -9,7 +9,7 @@ use std::fmt::Display;
 use anyhow::Result;
 use cli_base::console::Console;
 use cli_base::moment;
-use deploy::images::Notice;
+use deploy::images::{Milestone, Notice};
 use deploy::{Finished, PendingChange};
 use fleet_types::api::{Action, ContainerView, Decision, ProjectView};
 use fleet_types::outcome::{Expectation, Obstacle};
@@ -33,18 +33,17 @@ const STEPS: [(&str, &str); 13] = [
     ("Committing", "Committed"),
 ];
 
-/// How a notice about an image begins, and Docker Compose's word for that.
-const IMAGE_WORDS: [(&str, &str); 9] = [
-    ("pulling", "Pulling"),
-    ("would be pulled", "Pulling"),
-    ("pulled", "Pulled"),
-    ("building", "Building"),
-    ("would be built", "Building"),
-    ("built", "Built"),
-    ("pushed", "Pushed"),
-    ("removed", "Removing"),
-    ("would be removed", "Removing"),
-];
+/// Docker Compose's word for a point in the work on an image.
+fn word_for(milestone: Milestone) -> &'static str {
+    match milestone {
+        Milestone::Pulling => "Pulling",
+        Milestone::Pulled => "Pulled",
+        Milestone::Building => "Building",
+        Milestone::Built => "Built",
+        Milestone::Pushed => "Pushed",
+        Milestone::Removing => "Removing",
+    }
+}
 
 fn event(id: &str, text: &str) -> Value {
     let status = match text {
@@ -79,14 +78,13 @@ pub(super) fn error(text: impl Display) -> Value {
 
 pub(super) fn notice(notice: Notice<'_>) -> Value {
     let (id, text) = match notice {
-        Notice::Step { image, text } => {
-            let id = format!("Image {image}");
-            if let Some((_, word)) = IMAGE_WORDS.iter().find(|(start, _)| text.starts_with(start)) {
-                let mut event = event(&id, word);
-                event["details"] = text.into();
-                return event;
-            }
-            (id, text.to_owned())
+        Notice::Step { image, milestone: Some(milestone), text } => {
+            let mut event = event(&format!("Image {image}"), word_for(milestone));
+            event["details"] = text.into();
+            return event;
+        }
+        Notice::Step { image, milestone: None, text } => {
+            (format!("Image {image}"), text.to_owned())
         }
         Notice::Output { service, line } => (service.to_owned(), line.to_owned()),
         // Tools take the first of several words of an id for one of Docker's kinds.
@@ -283,6 +281,18 @@ fn words(old: Option<&ContainerView>, container: &ContainerView) -> Vec<&'static
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_milestone_of_an_image_chooses_the_word_and_its_text_does_not() {
+        let reached = Notice::Step { image: "a", milestone: Some(Milestone::Pulled), text: "here" };
+        let wanted =
+            json!({"id": "Image a", "status": "Done", "text": "Pulled", "details": "here"});
+        assert_eq!(notice(reached), wanted);
+
+        let text = "built-1 has stored only a part of it";
+        let remark = Notice::Step { image: "a", milestone: None, text };
+        assert_eq!(notice(remark), json!({"id": "Image a", "status": "Working", "text": text}));
+    }
 
     /// A container that has carried out the order with this number.
     fn container(wanted: Wanted, phase: Phase, order: u64) -> ContainerView {

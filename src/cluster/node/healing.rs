@@ -159,7 +159,7 @@ impl OwnFiles {
 
 /// Starts this process again, after its work has stopped. systemd does that itself after the returned error, and
 /// passes on the ports that it keeps open.
-pub fn start_again(why: &str) -> NodeError {
+pub fn start_again(why: RestartReason) -> NodeError {
     let why = format!("{why}, which needs a restart");
     if systemd::is_watched() {
         return NodeError::Fault(why);
@@ -167,8 +167,26 @@ pub fn start_again(why: &str) -> NodeError {
     NodeError::Fault(format!("{why}: {}", restart::exec()))
 }
 
-/// The reason for [`start_again`] after a fault that heals by a restart.
-pub const HEALS_DAMAGE: &str = "this server heals damaged data";
+/// The reason for [`start_again`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestartReason {
+    /// The server has had a fault that heals by a restart.
+    HealsDamage,
+    /// The operator has written `peers.json`.
+    RecoversWithPeersFile,
+    /// The host has become a server, or has stopped being one.
+    NewRole,
+}
+
+impl std::fmt::Display for RestartReason {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(match self {
+            Self::HealsDamage => "this server heals damaged data",
+            Self::RecoversWithPeersFile => "this server recovers with peers.json",
+            Self::NewRole => "this host has a new role",
+        })
+    }
+}
 
 /// Ends the process when a thread of Raft panics. Its other tasks would go on with heartbeats, and an orderly stop
 /// would wait for the dead one.

@@ -171,7 +171,7 @@ async fn run_until_stopped(config: Config, start: Start<'_>) -> Result<Afterward
     let new_role = local.identity.role_changed(is_configured_server);
     let own_files = healing::OwnFiles::read(data_dir.path());
     let outcome = node.serve(signals, &reloading, new_address, new_role).await;
-    if matches!(outcome, Ok(Afterwards::StartAgain(healing::HEALS_DAMAGE))) {
+    if matches!(outcome, Ok(Afterwards::StartAgain(healing::RestartReason::HealsDamage))) {
         own_files.restore_missing()?;
     }
     drop(pid_file);

@@ -13,7 +13,7 @@ use base::limits::LEAVE_GRACE;
 use http_api::LeaveRequest;
 use server::replica::Replica;
 
-use super::healing::HEALS_DAMAGE;
+use super::healing::RestartReason;
 use super::reload::Reloading;
 use super::signals::{Received, Signals};
 use super::start::Node;
@@ -33,8 +33,7 @@ const RETIRE_MAX: Duration = Duration::from_secs(35);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Afterwards {
     Exit,
-    /// The text says why.
-    StartAgain(&'static str),
+    StartAgain(RestartReason),
 }
 
 /// Why the node stops.
@@ -76,14 +75,14 @@ impl Node {
             }
             End::Signal(_) => (self.leave_on_terminate, None, Ok(Afterwards::Exit)),
             End::Leave(request) => (true, Some(request), Ok(Afterwards::Exit)),
-            End::NewRole => (false, None, Ok(Afterwards::StartAgain("this host has a new role"))),
+            End::NewRole => (false, None, Ok(Afterwards::StartAgain(RestartReason::NewRole))),
             End::Failed(_) if self.core.role.replica().is_some_and(Replica::heals_by_restart) => {
-                (false, None, Ok(Afterwards::StartAgain(HEALS_DAMAGE)))
+                (false, None, Ok(Afterwards::StartAgain(RestartReason::HealsDamage)))
             }
             End::Failed(_)
                 if self.core.role.replica().is_some_and(Replica::recovers_by_restart) =>
             {
-                (false, None, Ok(Afterwards::StartAgain("this server recovers with peers.json")))
+                (false, None, Ok(Afterwards::StartAgain(RestartReason::RecoversWithPeersFile)))
             }
             End::Failed(error) => (false, None, Err(error)),
         };

@@ -47,7 +47,7 @@ pub(crate) async fn wait_for_end(
 /// Starts this process again if its replica has stopped for damage which that heals. Returns only otherwise.
 pub(crate) fn restart_if_healing(replica: &Replica) -> Result<(), NodeError> {
     if replica.heals_by_restart() {
-        Err(healing::start_again(healing::HEALS_DAMAGE))
+        Err(healing::start_again(healing::RestartReason::HealsDamage))
     } else {
         Ok(())
     }

@@ -21,7 +21,7 @@ use super::build_command::{BuildCommand, Request};
 use super::context::{Context, Worker};
 use super::holds::keep_holding;
 use super::job::Job;
-use super::notice::Notice;
+use super::notice::{Milestone, Notice};
 use super::options::BuildOptions;
 use crate::proxies::proxy_arguments;
 
@@ -143,14 +143,11 @@ async fn build_on(
 
     let on_host = |error: ImageError| error.on(worker.host);
     let arrival = Arrival::expect(&worker.docker).await.map_err(on_host)?;
-    context.say(
-        job,
-        &format!(
-            "{} on {}",
-            if options.only_checks { "checking" } else { "building" },
-            worker.host
-        ),
-    );
+    if options.only_checks {
+        context.say(job, &format!("checking on {}", worker.host));
+    } else {
+        context.reach(job, Milestone::Building, &format!("building on {}", worker.host));
+    }
     let last_lines = parking_lot::Mutex::new(VecDeque::new());
     let report = |line: String| {
         (context.progress)(Notice::Output { service: &service.name, line: &line });
@@ -178,7 +175,7 @@ async fn build_on(
         return Ok(String::new());
     }
     arrival.mark(&job.name, &job.name, Purpose::Source).await.map_err(on_host)?;
-    context.say(job, "built");
+    context.reach(job, Milestone::Built, "built");
     let built = inspect(&worker.docker, &job.name).await.map_err(on_host)?;
     built.and_then(|image| image.id).ok_or_else(|| on_host(ImageError::Absent))
 }

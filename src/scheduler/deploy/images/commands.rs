@@ -12,6 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use super::build::build;
 use super::context::{Context, Worker};
 use super::job::{Job, jobs_at_once, rounds};
+use super::notice::Milestone;
 use super::options::{BuildOptions, PullOptions, PullPolicy};
 use super::resolve::{Pulled, order};
 use super::search::Search;
@@ -85,7 +86,7 @@ async fn pull_one(
     }
     let worker = context.puller(job, &worker).await?;
     if options.is_dry_run {
-        context.say(job, &format!("would be pulled on {}", worker.host));
+        context.reach(job, Milestone::Pulling, &format!("would be pulled on {}", worker.host));
         return Ok(Ordered::new());
     }
     let (worker, digest) = pull_name(job, context, worker).await?;
@@ -105,7 +106,7 @@ pub(super) async fn pull_name<'a>(
     let mut others = others.into_iter().take(OTHER_PULLERS_MAX);
 
     loop {
-        context.say(job, &format!("pulling on {}", worker.host));
+        context.reach(job, Milestone::Pulling, &format!("pulling on {}", worker.host));
         let pulled = async {
             let arrival = Arrival::expect(&worker.docker).await?;
             let digest =
@@ -114,7 +115,7 @@ pub(super) async fn pull_name<'a>(
         };
         match (Box::pin(pulled).await, others.next()) {
             (Ok(digest), _) => {
-                context.say(job, "pulled");
+                context.reach(job, Milestone::Pulled, "pulled");
                 return Ok((worker, digest));
             }
             (Err(ImageError::Incomplete(_)), Some(host)) => {
@@ -156,7 +157,7 @@ async fn build_one(
     let worker = context.worker(job).await?;
     if options.is_dry_run {
         for host in context.further_builders(job, &worker).into_iter().chain([worker.host]) {
-            context.say(job, &format!("would be built on {host}"));
+            context.reach(job, Milestone::Building, &format!("would be built on {host}"));
         }
         return Ok(Ordered::new());
     }
@@ -211,7 +212,7 @@ async fn push_tags(
         let reference = Reference::parse(name)?;
         let credentials = context.keychain.get(&reference, &|text| context.warn(text)).await;
         push(&worker.docker, &reference, credentials.as_ref()).await?;
-        context.say(job, &format!("pushed as {name}"));
+        context.reach(job, Milestone::Pushed, &format!("pushed as {name}"));
     }
     Ok(())
 }

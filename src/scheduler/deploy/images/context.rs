@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use super::credentials::Keychain;
 use super::job::Job;
-use super::notice::Notice;
+use super::notice::{Milestone, Notice};
 
 /// Engines that can also be reached with a plain stream, which the `docker` client needs for a build.
 pub trait EngineStreams: Engines {
@@ -93,7 +93,12 @@ impl<'a> Context<'a> {
 
     /// Reports a line about an image.
     pub(super) fn say(&self, job: &Job<'_>, text: &str) {
-        (self.progress)(Notice::Step { image: &job.name, text });
+        (self.progress)(Notice::Step { image: &job.name, milestone: None, text });
+    }
+
+    /// Reports a line about an image whose work has reached a milestone.
+    pub(super) fn reach(&self, job: &Job<'_>, milestone: Milestone, text: &str) {
+        (self.progress)(Notice::Step { image: &job.name, milestone: Some(milestone), text });
     }
 
     pub(super) fn warn(&self, text: &str) {

@@ -39,7 +39,7 @@ pub use context::{Context, EngineStreams};
 pub use credentials::Keychain;
 pub use job::image_name;
 pub(crate) use local::local_engine;
-pub use notice::Notice;
+pub use notice::{Milestone, Notice};
 pub use options::{BuildOptions, Options, PullOptions, PullPolicy, Rebuild};
 pub use removal::Removal;
 pub use resolve::{Origin, Resolved, resolve};

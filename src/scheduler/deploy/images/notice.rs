@@ -1,5 +1,17 @@
 //! What the user reads while images are pulled, built and copied, and files are sent.
 
+/// A point in the work on an image that tools follow. A dry run reports the beginning of what it would do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Milestone {
+    Pulling,
+    Pulled,
+    Building,
+    Built,
+    Pushed,
+    Removing,
+}
+
 /// One line of progress.
 #[derive(Clone, Copy, Debug)]
 pub enum Notice<'a> {
@@ -7,6 +19,8 @@ pub enum Notice<'a> {
     Step {
         /// The image's name.
         image: &'a str,
+        /// The point that the work has reached. `None` for any other remark.
+        milestone: Option<Milestone>,
         /// What happens.
         text: &'a str,
     },
@@ -38,7 +52,7 @@ pub enum Notice<'a> {
 impl std::fmt::Display for Notice<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Step { image, text } => write!(f, "Image {image}: {text}"),
+            Self::Step { image, text, .. } => write!(f, "Image {image}: {text}"),
             Self::Output { service, line } => write!(f, "{service} | {line}"),
             Self::Path { name, text } => write!(f, "{name}: {text}"),
             Self::Service { name, text } => write!(f, "Service {name}: {text}"),

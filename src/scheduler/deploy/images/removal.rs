@@ -11,7 +11,7 @@ use fleet_types::images::name_hash;
 use fleet_types::labels::COMPOSE_PROJECT;
 
 use super::context::Context;
-use super::notice::Notice;
+use super::notice::{Milestone, Notice};
 
 /// The images that `down --rmi` removes.
 #[derive(Clone, Debug, Default)]
@@ -50,15 +50,15 @@ impl Removal {
             else {
                 continue;
             };
-            let text = if self.is_dry_run {
-                format!("would be removed from {host}")
+            let (milestone, text) = if self.is_dry_run {
+                (Some(Milestone::Removing), format!("would be removed from {host}"))
             } else if used.contains(&image.id) {
-                format!("stays on {host}, because a container uses it")
+                (None, format!("stays on {host}, because a container uses it"))
             } else {
                 remove_name(&docker, name, &image).await?;
-                format!("removed from {host}")
+                (Some(Milestone::Removing), format!("removed from {host}"))
             };
-            (context.progress)(Notice::Step { image: name, text: &text });
+            (context.progress)(Notice::Step { image: name, milestone, text: &text });
         }
         Ok(())
     }

@@ -19,6 +19,7 @@ use super::commands::pull_name;
 use super::context::{Context, Worker};
 use super::holds::keep_holding;
 use super::job::{Job, image_name, jobs_at_once, rounds};
+use super::notice::Milestone;
 use super::options::{BuildOptions, Options, PullPolicy, Rebuild};
 use super::policy::{Rules, Step};
 use super::search::{Current, Location, Search, Sighting, stored_image};
@@ -281,8 +282,16 @@ impl Resolver<'_> {
 
     /// Returns what a dry run knows of an image that would be pulled or built.
     fn foresee(&self, origin: Origin) -> (Image, Origin) {
-        let verb = if origin == Origin::Built { "built" } else { "pulled" };
-        self.context.say(self.job, &format!("would be {verb} on {}", self.worker.host));
+        let (milestone, verb) = if origin == Origin::Built {
+            (Milestone::Building, "built")
+        } else {
+            (Milestone::Pulling, "pulled")
+        };
+        self.context.reach(
+            self.job,
+            milestone,
+            &format!("would be {verb} on {}", self.worker.host),
+        );
         let platforms = if origin == Origin::Built {
             let further = self.context.further_builders(self.job, self.worker).into_iter();
             further.chain([self.worker.host]).map(|host| self.context.platform(host)).collect()

@@ -12,17 +12,25 @@ pub(crate) fn validate_metadata(service: &Service, node: &str) -> Result<(), Str
     })
 }
 
-/// Checks that a node's id is a UUID. The error is Consul's text.
-pub(crate) fn validate_node_id(id: &str) -> Result<(), String> {
+/// A node's id is not a UUID. The texts are Consul's.
+#[derive(Debug, thiserror::Error)]
+#[error("Bad node ID: {why}")]
+pub(crate) struct BadNodeId {
+    /// The reason alone, which a lookup reports in another sentence.
+    pub(crate) why: String,
+}
+
+/// Checks that a node's id is a UUID.
+pub(crate) fn validate_node_id(id: &str) -> Result<(), BadNodeId> {
     if id.len() != 36 {
-        return Err("Bad node ID: uuid string is wrong length".to_owned());
+        return Err(BadNodeId { why: "uuid string is wrong length".to_owned() });
     }
     if Uuid::try_parse(id).is_ok() {
         return Ok(());
     }
     let dashed = [8, 13, 18, 23].iter().all(|at| id.as_bytes().get(*at) == Some(&b'-'));
     match id.chars().find(|c| *c != '-' && !c.is_ascii_hexdigit()) {
-        Some(c) if dashed => Err(format!("Bad node ID: {}", invalid_byte(c))),
-        _ => Err("Bad node ID: uuid is improperly formatted".to_owned()),
+        Some(c) if dashed => Err(BadNodeId { why: invalid_byte(c) }),
+        _ => Err(BadNodeId { why: "uuid is improperly formatted".to_owned() }),
     }
 }

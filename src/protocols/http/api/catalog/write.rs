@@ -143,7 +143,7 @@ fn validate(registration: &Registration) -> Result<(), String> {
         return Err("Must provide address if SkipNodeUpdate is not set".to_owned());
     }
     if !node.id.is_empty() {
-        validate_node_id(&node.id)?;
+        validate_node_id(&node.id).map_err(|error| error.to_string())?;
     }
     let mut names = vec![&node.name];
     if let Some(service) = &registration.service {

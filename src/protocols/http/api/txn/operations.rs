@@ -233,15 +233,15 @@ fn validate_node(verb_name: &str, node: Node, index: Index) -> Result<TxnOp, Str
     let verb = record_verb(verb_name, index);
     let bad_id = if node.id.is_empty() { None } else { validate_node_id(&node.id).err() };
     if verb == Some(RecordVerb::Get) {
-        if let Some(why) = bad_id {
-            let why = why.trim_start_matches("Bad node ID: ");
+        if let Some(error) = bad_id {
+            let why = error.why;
             let text = format!("node lookup by ID failed, wrong UUID: {why} for '{}'", node.id);
             return Ok(TxnOp::InvalidOperation(text));
         }
     } else if node.name.is_empty() {
         return Err("Must provide node".to_owned());
-    } else if let Some(why) = bad_id {
-        return Err(why);
+    } else if let Some(error) = bad_id {
+        return Err(error.to_string());
     }
     Ok(match verb {
         Some(verb) => TxnOp::Node { verb, node: Box::new(node) },
