@@ -11,15 +11,10 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use serde::de::DeserializeOwned;
 
 use super::hints::Cause;
+use super::known_error::KnownError;
 
 /// Maximum number of bytes that are shown of an error's text.
 pub const ERROR_BYTES_MAX: usize = 64 << 10;
-
-/// How this program's answer to an unknown path begins. Consul's answer is empty.
-const NO_ENDPOINT: &str = "Invalid URL path";
-
-/// The answers of an agent that reaches no leader. Consul's API has no status of their own for them.
-const NO_LEADER: [&str; 2] = ["No cluster leader", "No known Consul servers"];
 
 /// An HTTP response with its whole body.
 #[derive(Debug)]
@@ -36,7 +31,7 @@ pub struct Answer {
 impl Answer {
     /// Returns this answer, or the agent's error if the status is not 200.
     pub fn expect_ok(self) -> Result<Self> {
-        let is_endpoint = !self.body.is_empty() && !self.body.starts_with(NO_ENDPOINT.as_bytes());
+        let is_endpoint = !self.body.is_empty() && !self.is_unknown_path();
         match self.status {
             200 => Ok(self),
             404 if self.is_unknown_path() && self.url.contains("/v1/internal/datacenter") => {
@@ -91,7 +86,7 @@ impl Answer {
 
     /// Whether this program answers that it has no such endpoint.
     pub fn is_unknown_path(&self) -> bool {
-        self.is_not_found(NO_ENDPOINT)
+        self.known_error() == Some(KnownError::NoEndpoint)
     }
 
     /// Whether the agent answers that the key does not exist: status 404, an empty body, and an
@@ -100,10 +95,13 @@ impl Answer {
         self.status == 404 && self.body.is_empty() && self.index.is_some()
     }
 
-    /// Whether the agent answers that something does not exist, with an error that begins with
-    /// `text`.
-    pub fn is_not_found(&self, text: &str) -> bool {
-        self.status == 404 && self.body.starts_with(text.as_bytes())
+    /// The agent's error, if it is one that a command may handle.
+    pub fn known_error(&self) -> Option<KnownError> {
+        // The body of a success may be large, and is never an error.
+        if self.status == 200 {
+            return None;
+        }
+        KnownError::from_text(self.status, &self.body)
     }
 
     /// The error for this answer if it does not come from an agent. `why` says how that was
@@ -137,10 +135,10 @@ impl StatusError {
     }
 
     pub(super) fn cause(&self) -> Cause {
-        // Consul's agents put the way of the request before the reason.
-        let has_no_leader =
-            self.status == 500 && NO_LEADER.iter().any(|it| self.text.ends_with(it));
-        if has_no_leader { Cause::NoLeader } else { Cause::Refused(self.status) }
+        match KnownError::from_text(self.status, self.text.as_bytes()) {
+            Some(KnownError::NoLeader) => Cause::NoLeader,
+            _ => Cause::Refused(self.status),
+        }
     }
 }
 
@@ -194,7 +192,8 @@ mod tests {
     #[test]
     fn an_agent_without_links_is_called_too_old() {
         let url = "http://h/v1/internal/datacenters".to_owned();
-        let error = Answer { url, ..answer(404, None, NO_ENDPOINT) }.expect_ok().unwrap_err();
+        let error =
+            Answer { url, ..answer(404, None, "Invalid URL path") }.expect_ok().unwrap_err();
         assert!(error.to_string().ends_with("Upgrade and restart it"), "{error}");
     }
 

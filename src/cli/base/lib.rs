@@ -24,6 +24,7 @@ pub mod folder;
 pub mod hints;
 pub mod input;
 pub mod join_line;
+pub mod known_error;
 mod learner;
 pub mod listing;
 pub mod moment;

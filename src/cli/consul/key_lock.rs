@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use cli_base::api::{Api, Query};
+use cli_base::known_error::KnownError;
 use cli_base::path::ApiPath;
 use reqwest::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
-
-use super::session::UNKNOWN_SESSION;
 
 /// The flags of keys that are locks, as in Consul. A key with other flags is not overwritten.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -214,7 +213,7 @@ impl KeyLock {
                     renewed = sent;
                     pause = RENEW_EVERY;
                 }
-                Ok(Ok(answer)) if answer.is_not_found(UNKNOWN_SESSION) => {
+                Ok(Ok(answer)) if answer.known_error() == Some(KnownError::NoSession) => {
                     return "the session has ended".to_owned();
                 }
                 _ if renewed.elapsed() >= SESSION_TTL => {

@@ -7,15 +7,13 @@ use cli_base::api::Api;
 use cli_base::console::{Console, DONE, FAILED};
 use cli_base::flags::help_of;
 use cli_base::hints::Cause;
+use cli_base::known_error::KnownError;
 use cli_base::path::ApiPath;
 use cli_base::target::Target;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::table::COMMANDS;
-
-/// What the agent's error contains if no member has the name.
-const NO_MEMBER: &str = "No node found with name";
 
 /// Joins the agent to a cluster.
 ///
@@ -129,7 +127,7 @@ impl ForceLeave {
         let path = ApiPath::named("agent/force-leave/", name);
         let left = api.send(Method::PUT, path, &query, Vec::new()).await;
         let left = left.context("Error force leaving")?;
-        let is_unknown = String::from_utf8_lossy(&left.body).contains(NO_MEMBER);
+        let is_unknown = left.known_error() == Some(KnownError::NoMember);
         if is_unknown
             && !self.wan
             && remove_node(&api, name).await.context("Error removing the node")?

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use cli_base::answer::Answer;
 use cli_base::console::{Console, DONE};
+use cli_base::known_error::KnownError;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use config::{Definition, api_name, read_integer, read_services};
@@ -15,9 +16,6 @@ use serde_json::{Map, Value, json};
 /// Sections whose field names the user chooses. These names are sent unchanged.
 const USER_NAMED: &[&str] =
     &["meta", "header", "tagged_addresses", "taggedaddresses", "proxy", "connect"];
-
-/// How the agent's error for an unknown service begins.
-const UNKNOWN_SERVICE: &str = "Unknown service";
 
 /// Registers and deregisters services.
 #[derive(Debug, clap::Subcommand)]
@@ -165,7 +163,7 @@ impl Deregister {
             let path = ApiPath::named("agent/service/deregister/", &id);
             let put = api.send(Method::PUT, path, &[], Vec::new()).await;
             let done = put.and_then(|put| {
-                let is_known = !put.is_not_found(UNKNOWN_SERVICE);
+                let is_known = put.known_error() != Some(KnownError::NoService);
                 if is_known { put.expect_done() } else { Ok(()) }.map(|()| is_known)
             });
             if done.with_context(|| format!("Error deregistering service \"{id}\""))? {

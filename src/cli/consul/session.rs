@@ -5,15 +5,13 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, Result};
 use cli_base::columns::{pairs, row};
 use cli_base::console::{Console, DONE};
+use cli_base::known_error::KnownError;
 use cli_base::listing::Listing;
 use cli_base::path::ApiPath;
 use cli_base::target::Servers;
 use config::{format_duration, read_duration};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-
-/// How the agent's error for an unknown session begins.
-pub(super) const UNKNOWN_SESSION: &str = "Session id ";
 
 /// Manages the sessions that hold locks.
 #[derive(Debug, clap::Subcommand)]
@@ -228,7 +226,7 @@ impl Renew {
         let answer = api.send(reqwest::Method::PUT, path, &[], Vec::new()).await;
         let failed = "Error renewing session";
         let answer = answer.context(failed)?;
-        if answer.is_not_found(UNKNOWN_SESSION) {
+        if answer.known_error() == Some(KnownError::NoSession) {
             return console.fail(format_args!("Error! No session exists with id: {id}"));
         }
         let renewed = answer.expect_ok().and_then(|answer| answer.list::<Entry>());

@@ -5,7 +5,13 @@ use base::model::Unavailable;
 use crate::wire::{Refusal, WireError};
 
 /// The text in [`Unavailable::NotApplied`] for a datacenter that is down. It is Consul's.
-pub const UNREACHABLE: &str = "Remote DC has no server currently reachable";
+pub(crate) const UNREACHABLE: &str = "Remote DC has no server currently reachable";
+
+/// Whether the text in [`Unavailable::NotApplied`] is that of a datacenter that is down. Servers of all versions send only
+/// the text, and a released enum can't get another variant.
+pub fn is_unreachable(why: &str) -> bool {
+    why == UNREACHABLE
+}
 
 /// Why a link can't be made or changed.
 #[derive(Debug, thiserror::Error)]

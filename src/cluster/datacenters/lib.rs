@@ -45,7 +45,7 @@ mod tests;
 mod wire;
 
 pub use commands::Invitation;
-pub use error::{LinkError, UNREACHABLE};
+pub use error::{LinkError, is_unreachable};
 pub use handle::Datacenters;
 pub use host::{ADDRESS_TAG, Host, Options, PORT_TAG};
 pub use limits::{DATACENTERS_MAX, HOPS_MAX, REQUEST_TIME_MAX, REQUESTS_MAX, WAITS_MAX};

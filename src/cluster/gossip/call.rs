@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
-use super::duplicate_id::JOINED_BEFORE;
+use super::duplicate_id::{JOINED_BEFORE, is_joined_before};
 use super::exchange;
 use super::handle::Inner;
 use super::identity::Identity;
@@ -91,7 +91,7 @@ async fn call(
     };
     let answer = match exchange::request(&mut halves, &request).await? {
         ExchangeReply::Accepted(answer) => *answer,
-        ExchangeReply::Refused(why) if why == JOINED_BEFORE => {
+        ExchangeReply::Refused(why) if is_joined_before(&why) => {
             return Err(Error::new(DUPLICATE, why));
         }
         ExchangeReply::Refused(why) => return Err(Error::new(REFUSED, why)),

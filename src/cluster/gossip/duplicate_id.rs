@@ -25,11 +25,16 @@ use super::merge::{ExchangeAnswer, ExchangeRequest};
 use super::runtime::Output;
 use super::suspicion::CheckResult;
 
-/// The refusal that makes the caller yield. It is part of the protocol: callers compare this text.
+/// The refusal that makes the caller yield. It is part of the protocol: [`is_joined_before`] compares this text.
 pub(super) const JOINED_BEFORE: &str =
     "this node id is in use here, by an agent that joined before";
 /// The refusal for a caller that keeps the id, because this agent yields.
 const YIELDED: &str = "this agent leaves its node id to another one";
+
+/// Whether a refusal of an exchange makes the caller yield. Members of all versions send only its text.
+pub(super) fn is_joined_before(refusal: &str) -> bool {
+    refusal == JOINED_BEFORE
+}
 
 /// A known member that has the same name or the same id as a new caller.
 #[derive(Clone, Debug, PartialEq, Eq)]

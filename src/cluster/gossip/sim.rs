@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::call::{CONNECT_TIMEOUT, exchange_pause};
-use super::duplicate_id::JOINED_BEFORE;
+use super::duplicate_id::is_joined_before;
 use super::identity::Identity;
 use super::member_table::Profile;
 use super::membership::Membership;
@@ -289,8 +289,7 @@ impl World {
             ExchangeReply::Accepted(answer) => answer,
             ExchangeReply::Refused(why) => {
                 self.after(called);
-                let joined_before = why == JOINED_BEFORE;
-                return if joined_before {
+                return if is_joined_before(&why) {
                     CheckResult::JoinedBefore
                 } else {
                     CheckResult::NoAnswer

@@ -132,7 +132,9 @@ impl From<Unavailable> for Failure {
             Unavailable::NoServers => Self::internal("No known Consul servers"),
             Unavailable::NoPath => Self::no_path(),
             // Consul's clients know this text, which has no prefix there.
-            Unavailable::NotApplied(why) if why == datacenters::UNREACHABLE => Self::internal(why),
+            Unavailable::NotApplied(why) if datacenters::is_unreachable(&why) => {
+                Self::internal(why)
+            }
             Unavailable::NotApplied(_) => Self::internal(text),
             Unavailable::Unknown(_) => {
                 Self { advice: Advice::CheckOutcome, ..Self::internal(text) }

@@ -6,7 +6,7 @@ use base::model::{Answer, Command, Query, Reply, Unavailable};
 use base::{codec, terminal};
 use client::{Action, LinkCall, Response};
 
-use super::requests::STOPPING;
+use super::requests::{STOPPING, is_stopping};
 
 /// Maximum length of a foreign error, in characters. A refusal may quote a key.
 const ERROR_CHARS_MAX: usize = 2 * base::limits::KEY_BYTES_MAX;
@@ -34,7 +34,7 @@ pub(super) fn cleaned(mut error: Unavailable) -> Unavailable {
     | Unavailable::TooMany(text)
     | Unavailable::Denied(text) = &mut error
     {
-        *text = if text == STOPPING {
+        *text = if is_stopping(text) {
             // This text would make an agent avoid its own server.
             "a server on the way to the other datacenter is stopping".to_owned()
         } else {

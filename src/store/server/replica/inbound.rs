@@ -25,7 +25,7 @@ use tokio::task::AbortHandle;
 use super::access::{Access, Sender, admit, admit_callback, without_tokens};
 use super::handle::{Inner, Replica};
 use super::leader_requests::{LeaderRequest, LeaderResponse};
-use super::requests::STOPPING;
+use super::requests::is_stopping;
 
 /// How long a stopping server waits for the requests of agents at most, and for those of servers.
 const DRAIN_MAX: std::time::Duration = std::time::Duration::from_secs(3);
@@ -168,7 +168,7 @@ async fn answer_agent(
     let response = match (inner, codec::decode::<Request>(&request)) {
         (Some(inner), Ok(request)) => match inner.answer_within_bounds(&presented, request).await {
             Ok(response) => response,
-            Err(Unavailable::NotApplied(why)) if why == STOPPING => Response::Stopping,
+            Err(Unavailable::NotApplied(why)) if is_stopping(&why) => Response::Stopping,
             Err(unavailable) => Response::Unavailable(unavailable),
         },
         // The replica has not started, or is about to stop. The agent should try another server.

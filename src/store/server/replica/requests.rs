@@ -18,6 +18,12 @@ use super::leader_requests::{LeaderRequest, LeaderResponse};
 /// carry out the request.
 pub(super) const STOPPING: &str = "this server is stopping";
 
+/// Whether the text in an [`Unavailable`] is [`STOPPING`]. Servers of all versions send only the text, and a released enum
+/// can't get another variant.
+pub(super) fn is_stopping(why: &str) -> bool {
+    why == STOPPING
+}
+
 impl Replica {
     /// Carries out a request of this process or of an agent. Never returns [`Response::Stopping`]
     /// or [`Response::Unavailable`], which only carry errors over the network.
