@@ -11,7 +11,7 @@ use bollard::errors::Error;
 use bollard::{BollardRequest, Docker};
 
 /// Where the Engine listens, unless `DOCKER_HOST` says otherwise.
-const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
+pub const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 /// How long an Engine may take to say its version.
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(10);
 

@@ -283,8 +283,7 @@ fn hashes(
     let project = invocation.load_without(&names, omitted, console)?.select(&names, false)?;
     let line = |(name, service): (&String, &compose::Service)| {
         let hash = Sha256::digest(service.to_hashed_text()?);
-        let digits: Vec<_> = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(format!("{name} {}\n", digits.concat()))
+        Ok(format!("{name} {}\n", hex::encode(hash)))
     };
     project.services.iter().map(line).collect()
 }

@@ -15,7 +15,7 @@ use super::containers::{engine_error, host_is_down};
 use super::format::Format;
 
 /// The addresses that tools send when their user has chosen none.
-const USUAL_SOCKETS: [&str; 2] = ["unix:///var/run/docker.sock", "unix:///run/docker.sock"];
+const USUAL_SOCKETS: [&str; 2] = [base::docker_engine::DEFAULT_ADDRESS, "unix:///run/docker.sock"];
 
 /// How long a server may take to name the version of its Engine.
 const VERSION_MAX: Duration = Duration::from_secs(10);

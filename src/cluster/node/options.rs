@@ -394,7 +394,7 @@ pub(super) fn http(local: &LocalNode) -> http_api::Options {
 /// The settings for requests that not every client may send.
 pub(super) fn guards(local: &LocalNode, replica: Option<&Replica>) -> http_api::Guards {
     let engine = environment().docker_host;
-    let engine = engine.as_deref().unwrap_or("unix:///var/run/docker.sock");
+    let engine = engine.as_deref().unwrap_or(base::docker_engine::DEFAULT_ADDRESS);
     http_api::Guards {
         is_admin_socket: false,
         is_tls: false,

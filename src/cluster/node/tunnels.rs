@@ -202,7 +202,7 @@ impl Tunnels {
         }
         let address = environment().docker_host;
         let connect = async {
-            let address = address.as_deref().unwrap_or("unix:///var/run/docker.sock");
+            let address = address.as_deref().unwrap_or(base::docker_engine::DEFAULT_ADDRESS);
             let socket: Box<dyn Socket> = match address.split_once("://") {
                 Some(("unix", path)) => Box::new(UnixStream::connect(path).await?),
                 Some(("tcp" | "http", rest)) => Box::new(TcpStream::connect(rest).await?),

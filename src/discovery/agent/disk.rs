@@ -4,7 +4,6 @@
 //! functions here block, so [`super::state::LocalState`] calls them on threads for blocking work.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -174,11 +173,7 @@ impl Disk {
 
 /// The path of the file for `id`.
 fn file(folder: &Path, id: &str) -> PathBuf {
-    let mut name = String::with_capacity(69);
-    for byte in Sha256::digest(id.as_bytes()) {
-        write!(name, "{byte:02x}").expect("writing to a string does not fail");
-    }
-    name.push_str(".json");
+    let name = format!("{}.json", hex::encode(Sha256::digest(id)));
     folder.join(name)
 }
 

@@ -23,8 +23,6 @@ const KEYS: [(&str, &str); 5] = [
     ("ftpProxy", "FTP_PROXY"),
     ("allProxy", "ALL_PROXY"),
 ];
-/// The address of the Engine unless `DOCKER_HOST` names another one.
-const DEFAULT_ENGINE: &str = "unix:///var/run/docker.sock";
 
 /// Returns the variables from the first of the user's files that has an entry, and warns of what can't be used.
 pub(crate) async fn proxy_variables(keychain: &Keychain, notify: Notify<'_>) -> Variables {
@@ -42,7 +40,7 @@ pub(crate) async fn proxy_variables(keychain: &Keychain, notify: Notify<'_>) -> 
 
 async fn find_entry(keychain: &Keychain) -> ClientSetting<Entry> {
     let engine = keychain.environment().get("DOCKER_HOST").filter(|host| !host.is_empty());
-    let engine = engine.map_or(DEFAULT_ENGINE, String::as_str);
+    let engine = engine.map_or(base::docker_engine::DEFAULT_ADDRESS, String::as_str);
     find(&keychain.files(), "proxies", |config| entry(config, engine)).await
 }
 

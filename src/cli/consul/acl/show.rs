@@ -118,8 +118,7 @@ impl Block {
 
     fn version(&mut self, version: &Version) {
         let hash = STANDARD.decode(version.hash.as_deref().unwrap_or_default()).unwrap_or_default();
-        let digits: Vec<_> = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.field("Hash", digits.concat());
+        self.field("Hash", hex::encode(hash));
         self.indexes(version);
     }
 

@@ -50,7 +50,7 @@ impl Link {
 /// has a part of the hash of the endpoint's id. Ids themselves can begin alike.
 pub(super) fn port_name(endpoint: &str) -> String {
     let hash = Sha256::digest(endpoint);
-    hash.iter().take(6).fold(PORT_PREFIX.to_owned(), |name, byte| format!("{name}{byte:02x}"))
+    format!("{PORT_PREFIX}{}", hex::encode(&hash[..6]))
 }
 
 /// The hardware address of a host in all networks. Other hosts derive it from the host's address.

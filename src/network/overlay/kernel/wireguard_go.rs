@@ -73,11 +73,11 @@ impl WireGuard for InProcess {
     }
 
     fn set_key(&mut self, key: &Key) -> io::Result<()> {
-        set(&[format!("private_key={}", to_hex(key)), format!("listen_port={WIREGUARD_PORT}")])
+        set(&[format!("private_key={}", hex::encode(key)), format!("listen_port={WIREGUARD_PORT}")])
     }
 
     fn change_peer(&mut self, key: &Key, change: &PeerChange) -> io::Result<()> {
-        let mut lines = vec![format!("public_key={}", to_hex(key))];
+        let mut lines = vec![format!("public_key={}", hex::encode(key))];
         match change {
             PeerChange::Remove => lines.push("remove=true".to_owned()),
             PeerChange::Put { endpoint, allowed, replaces } => {
@@ -117,14 +117,8 @@ fn exchange(request: &str, mut read: impl FnMut(&str, &str)) -> io::Result<()> {
     Err(io::Error::other("wireguard-go has not answered"))
 }
 
-fn to_hex(key: &Key) -> String {
-    key.map(|byte| format!("{byte:02x}")).concat()
-}
-
 fn from_hex(text: &str) -> Option<Key> {
     let mut key = Key::default();
-    for (index, byte) in key.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * index..2 * index + 2)?, 16).ok()?;
-    }
+    hex::decode_to_slice(text, &mut key).ok()?;
     Some(key)
 }

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use base::docker_engine::DEFAULT_ADDRESS;
 use bollard::{API_DEFAULT_VERSION, Docker};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -12,7 +13,6 @@ use sha2::{Digest as _, Sha256};
 use super::credentials::Keychain;
 use crate::client_config::find_text;
 
-const DEFAULT_ADDRESS: &str = "unix:///var/run/docker.sock";
 const DEFAULT_CONTEXT: &str = "default";
 /// How long the Engine may take for an answer, in seconds, and for its first one.
 const ANSWER_SECONDS_MAX: u64 = 120;
@@ -61,8 +61,8 @@ async fn address(keychain: &Keychain) -> Result<String, LocalEngineError> {
         return Ok(DEFAULT_ADDRESS.to_owned());
     };
 
-    let hash = Sha256::digest(&name).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>();
-    let meta = Path::new("contexts/meta").join(hash.concat()).join("meta.json");
+    let hash = hex::encode(Sha256::digest(&name));
+    let meta = Path::new("contexts/meta").join(hash).join("meta.json");
     let endpoint = |folder: &Path| text_in(&folder.join(&meta), "/Endpoints/docker/Host");
     keychain.folders().find_map(endpoint).ok_or(LocalEngineError::NoContext(name))
 }

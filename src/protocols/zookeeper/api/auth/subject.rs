@@ -44,8 +44,8 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     if let (Some(keyword), Some(text)) = (keyword, text) {
         return Some(format!("{keyword}={}", escape(text)));
     }
-    let hex: Vec<_> = value.to_der_vec().ok()?.iter().map(|byte| format!("{byte:02x}")).collect();
-    Some(format!("{}=#{}", keyword.unwrap_or(&number), hex.concat()))
+    let digits = hex::encode(value.to_der_vec().ok()?);
+    Some(format!("{}=#{digits}", keyword.unwrap_or(&number)))
 }
 
 fn escape(text: &str) -> String {
