@@ -4,6 +4,7 @@
 
 mod booleans;
 mod crates;
+mod string_errors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -161,7 +161,7 @@ fn plain_help(command: &Command) -> String {
 
 /// Parses a flag that `tail` follows. Returns its long name, its value, and the words that remain.
 fn parse_flag<'a>(
-    command: &Command,
+    command: &'a Command,
     mut typed: GoFlag<'a>,
     mut tail: &'a [String],
 ) -> Result<(String, String, &'a [String]), String> {

@@ -1,7 +1,7 @@
 //! The commands `cluster create` and `cluster join`.
 
 use access::{Authority, random_secret};
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use base::limits::FIRST_SERVERS;
 use cli_base::api::Api;
 use cli_base::console::{Console, DONE, FAILED};
