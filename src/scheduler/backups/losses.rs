@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fleet_types::backups::{Machine, Part, copy_to_restore};
 use fleet_types::template::Template;
 use fleet_types::{OwnData, Project, State};
-use planner::mounts::{folder_of, mounted_paths, needs_home};
+use planner::mounts::{folder_of, mounted_paths};
 
 /// The named volumes and the writable paths of a service. None is inside another. Only its host knows its anonymous volumes.
 pub fn parts(template: &Template) -> BTreeSet<Part> {
@@ -93,7 +93,7 @@ pub fn losses(state: &State, template: impl Fn(&str, &str) -> Option<Template>) 
             };
             add(Loss {
                 services: vec![lost],
-                homes: if needs_home(record) { homes.clone() } else { BTreeSet::new() },
+                homes: if record.needs_home() { homes.clone() } else { BTreeSet::new() },
             });
         }
     }
@@ -116,7 +116,7 @@ fn lost_service(
     };
     let of_volume =
         |name: &String| state.volumes.get(name).and_then(|own| gone(&own.host, Some(&own.id)));
-    let of_home = gone(&record.home, record.home_id.as_ref()).filter(|_| needs_home(service));
+    let of_home = gone(&record.home, record.home_id.as_ref()).filter(|_| service.needs_home());
     let of_copy = state.assignments.get(project).into_iter().flatten().find_map(|(host, all)| {
         let mut own =
             all.instances.values().filter(|copy| copy.service == name && !copy.wanted.is_leaving());

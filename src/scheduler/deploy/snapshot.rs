@@ -272,9 +272,7 @@ impl FleetSnapshot {
         let at_home =
             Context { is_folder_on_home: true, trees: Some([].into()), ..context.clone() };
         let services = translate(project, &at_home)?.deployment.services;
-        let needs_home =
-            |own: &fleet_types::Service| own.placement.home.is_some() && !own.is_global;
-        match services.into_iter().find(|(_, definition)| needs_home(&definition.service)) {
+        match services.into_iter().find(|(_, definition)| definition.service.needs_home()) {
             Some((service, _)) => Err(DeployError::HomeLost { service, home, server }.into()),
             None => Ok(()),
         }

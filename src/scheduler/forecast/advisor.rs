@@ -10,7 +10,6 @@ use fleet_types::api::{Change, Deployment};
 use fleet_types::standby::Rule;
 use fleet_types::template::Blobs;
 use fleet_types::{Project, Service, State, Volume, peers};
-use planner::mounts::needs_home;
 use planner::standby;
 
 use crate::remedy::{MAX_LOSS_SECONDS, Remedy};
@@ -136,7 +135,7 @@ impl<'a> Advisor<'a> {
         }
 
         // The standby host becomes the home host, so the services that need that one follow the data of any other.
-        let is_at_home = group.iter().any(|(_, service)| needs_home(service));
+        let is_at_home = group.iter().any(|(_, service)| service.needs_home());
         if has_data || is_at_home && outage.has_project_data() {
             remedies.insert(self.for_standby(outage, trial)?);
         } else if is_at_home {
@@ -163,7 +162,7 @@ impl<'a> Advisor<'a> {
             Err(why) => return Some(Remedy::StandbyAfter(why)),
         };
         let follows = outage.group().into_iter().any(|(name, service)| {
-            users.contains(name) || needs_home(service) && !users.is_empty()
+            users.contains(name) || service.needs_home() && !users.is_empty()
         });
         let without: Vec<_> = trial.without.iter().map(String::as_str).collect();
         follows.then(|| {
@@ -232,7 +231,7 @@ impl<'a> Outage<'a> {
     pub(crate) fn follows_standby(&self) -> bool {
         self.state.standby(self.project.0).is_some_and(|record| {
             let mut group = self.group().into_iter();
-            group.any(|(name, service)| record.is_user(name) || needs_home(service))
+            group.any(|(name, service)| record.is_user(name) || service.needs_home())
         })
     }
 
@@ -257,7 +256,7 @@ impl<'a> Outage<'a> {
     fn for_replicas(&self) -> Vec<Remedy> {
         let project = self.project.1;
         let service = self.service.1;
-        let is_tied = needs_home(service)
+        let is_tied = service.needs_home()
             || local_volumes(project, service).next().is_some()
             || self.group().len() > 1;
         if is_tied || allows_one_replica(service) {

@@ -12,7 +12,6 @@ use fleet_types::template::Blobs;
 use fleet_types::what_if::{KnownRisks, Risks};
 use fleet_types::{Health, Service, Standing, State, Wanted};
 use planner::dry_run;
-use planner::mounts::needs_home;
 
 use crate::advisor::{Advisor, Outage, local_volumes};
 use crate::effects::{Copies, count_copies, plan_without};
@@ -204,7 +203,7 @@ fn is_pinned(outage: Outage<'_>) -> bool {
     let Outage { state, host, project, service } = outage;
     let mut volumes = local_volumes(project.1, service.1);
     outage.follows_standby()
-        || needs_home(service.1) && project.1.home == host
+        || service.1.needs_home() && project.1.home == host
         || volumes
             .any(|(name, _)| state.volumes.get(name).is_some_and(|record| record.host == host))
 }

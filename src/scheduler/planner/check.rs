@@ -240,7 +240,7 @@ impl Checker<'_> {
             require(standby.switch.is_none(), "it would start while its data moves")?;
             require(new.spec.uses_standby, "it would start without the data of its standby")?;
         }
-        if service.is_some_and(|service| service.placement.home.is_some() && !service.is_global) {
+        if service.is_some_and(Service::needs_home) {
             self.is_home(host)?;
         }
         if let Some(service) = service {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use fleet_types::Service;
 use fleet_types::backups::{Part, Saved};
 use fleet_types::template::Template;
 use serde_json::Value;
@@ -19,12 +18,6 @@ const OF_SYSTEM: [&str; 8] = [
     "/etc/timezone",
     "/usr/share/zoneinfo",
 ];
-
-/// Whether a service can run only on the home host of its project.
-#[must_use]
-pub fn needs_home(service: &Service) -> bool {
-    service.placement.home.is_some() && !service.is_global
-}
 
 /// The folder to which a volume with these options is bound.
 #[must_use]

@@ -8,7 +8,7 @@ use fleet_types::template::{Delivery, Template};
 use fleet_types::{Instance, Report, State};
 use record::{Raw, Record as _};
 
-use crate::mounts::{needs_home, source_of};
+use crate::mounts::source_of;
 
 /// Removes from the reports each changed file that the change mounts from the home host. `blob` returns a blob of
 /// the project.
@@ -25,7 +25,7 @@ pub fn assume_brought_home(
         // Released agents report the file only as a sentence.
         let is_changed = |file: &Delivery| *why == format!("has changed {}", file.name);
         let file = old.deliveries.into_iter().find(is_changed)?;
-        Some(needs_home(&new.service) && source_of(&new.template, &file.target).is_some())
+        Some(new.service.needs_home() && source_of(&new.template, &file.target).is_some())
     };
     let Some(assignments) = state.assignments.get(project) else { return };
     for (host, status) in state.statuses.get_mut(project).into_iter().flatten() {

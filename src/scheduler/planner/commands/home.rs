@@ -11,7 +11,7 @@ use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
 use super::refusal::{Refusal, refuse};
-use crate::mounts::{mounted_paths, needs_home};
+use crate::mounts::mounted_paths;
 
 pub(super) fn set(state: &State, project: &mut Project, host: &str) -> Result<(), Refusal> {
     let is_new = project.home != host || state.has_lost_home(project);
@@ -116,7 +116,7 @@ pub fn data_home<'a>(
     let (before, known) = (state.projects.get(name), state.data_homes.get(name));
     let services = before.into_iter().chain([after]).flat_map(|project| project.services.values());
     let templates: BTreeSet<_> =
-        services.filter(|service| needs_home(service)).map(|service| &service.template).collect();
+        services.filter(|service| service.needs_home()).map(|service| &service.template).collect();
     let mut paths = BTreeSet::new();
     for template in templates.into_iter().filter_map(|id| Template::decode(&blob(id)?.0).ok()) {
         let written = mounted_paths(&template).filter(|(_, is_written)| *is_written);

@@ -15,7 +15,6 @@ use super::standby_delay::{Delay, delay_of_move, wants_move};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
 use super::volumes::vacate;
-use crate::mounts::needs_home;
 use crate::reasons::{Awaited, Cause};
 
 /// How long the services may take to stop, in seconds, besides [`Service::longest_stop`].
@@ -147,7 +146,7 @@ fn explain_move(view: &PlanningView<'_>, record: &Standby, draft: &mut Draft<'_>
 
     // All that needs the home host follows the data.
     for (name, service) in &view.project.services {
-        if !record.is_user(name) && !needs_home(service) {
+        if !record.is_user(name) && !service.needs_home() {
             continue;
         }
         for placed in view.copies(name) {
@@ -226,7 +225,7 @@ pub(crate) fn check_standby_host(
     let mut load = Loads::new(state).of(host).clone();
 
     for (name, service) in &view.project.services {
-        let follows = record.users.contains_key(name) || needs_home(service);
+        let follows = record.users.contains_key(name) || service.needs_home();
         if !follows || service.one_off_of.is_some() {
             continue;
         }

@@ -16,7 +16,7 @@ use record::{Raw, Record as _};
 use super::command::apply;
 use super::owners::has_host_ids;
 use crate::commands::{Given, Refusal, refuse};
-use crate::mounts::{folder_of, mounted_paths, needs_home};
+use crate::mounts::{folder_of, mounted_paths};
 use crate::plan::{cargo_of, companions, has_movable_volumes};
 
 /// What it means for its data if the stored project `name` becomes `after`.
@@ -37,7 +37,7 @@ pub fn relocation(
     let from = Some(before.home.clone()).filter(|from| *from != after.home && !is_lost);
     let is_reachable = from.as_ref().is_some_and(|from| state.standing(from) == Standing::Up);
     let mut relocation = Relocation { from, is_reachable, ..Relocation::default() };
-    for (user, service) in after.services.iter().filter(|(_, service)| needs_home(service)) {
+    for (user, service) in after.services.iter().filter(|(_, service)| service.needs_home()) {
         if relocation.from.is_none() && !is_lost {
             break;
         }
@@ -75,7 +75,7 @@ fn beside_standby(project: &Project, to: &str, standby: &Standby, given: &Given<
         return relocation;
     }
 
-    for (user, service) in project.services.iter().filter(|(_, service)| needs_home(service)) {
+    for (user, service) in project.services.iter().filter(|(_, service)| service.needs_home()) {
         let template =
             (given.blob)(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
         for (path, _) in template.iter().flat_map(mounted_paths) {
@@ -123,7 +123,7 @@ pub fn add_other_projects<'a>(
         }
     }
     for (other, record) in state.projects.iter().filter(|(_, record)| record.home == *from) {
-        let services = record.services.values().filter(|service| needs_home(service));
+        let services = record.services.values().filter(|service| service.needs_home());
         for template in
             services.filter_map(|own| Template::decode(&blob(other, &own.template)?.0).ok())
         {
@@ -197,7 +197,7 @@ fn add_replicas(
     for (host, assignment) in assignments.filter(|(host, _)| **host != project.home) {
         for (container, instance) in &assignment.instances {
             let service = project.services.get(&instance.service);
-            let has_to_move = service.is_some_and(needs_home)
+            let has_to_move = service.is_some_and(Service::needs_home)
                 && !taken.contains(container)
                 && state.has_own_data(name, host, container)
                 && can_move(state, name, host, container);
@@ -229,10 +229,10 @@ fn add_volumes(
     let mut seen = BTreeSet::new();
     let apart = kept_from_home(state, project);
     let (bound, free): (Vec<_>, Vec<_>) =
-        project.services.values().partition(|own| needs_home(own));
+        project.services.values().partition(|service| service.needs_home());
     for service in bound.into_iter().chain(free).filter(|service| !service.is_global) {
         // The volumes of single copies are spread on purpose, unless the service is tied to the home host.
-        let volumes = if needs_home(service) {
+        let volumes = if service.needs_home() {
             service.all_volumes()
         } else {
             service.placement.volumes.clone()
@@ -243,7 +243,7 @@ fn add_volumes(
             };
             let host = &record.host;
             let is_same = state.hosts.get(host).is_some_and(|present| present.id == record.id);
-            if *host == project.home && is_same || host != former && !needs_home(service) {
+            if *host == project.home && is_same || host != former && !service.needs_home() {
                 continue;
             }
             let volumes = companions(state, &BTreeSet::from([volume.clone()]));
@@ -257,7 +257,7 @@ fn add_volumes(
                     project.home
                 )
             } else if let Some(peer) = intent.volumes.iter().find_map(|name| apart.get(name))
-                && !needs_home(service)
+                && !service.needs_home()
             {
                 format!("it stays on {host}, apart from its peer {peer} on {}", project.home)
             } else {
@@ -268,7 +268,7 @@ fn add_volumes(
                     }
                     // No host has created it yet.
                     Err(Refusal::NotFound(_)) => continue,
-                    Err(refusal) if needs_home(service) => return Err(refusal),
+                    Err(refusal) if service.needs_home() => return Err(refusal),
                     Err(refusal) => format!("it stays on {host}: {refusal}"),
                 }
             };

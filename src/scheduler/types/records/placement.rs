@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::copy_volumes::VolumePattern;
 use super::host::Resources;
-use super::project::Volume;
+use super::project::{Service, Volume};
 
 /// How [`Placement::home`] begins for a mounted path. Releases have stored it, so it is a part of the format.
 const MOUNTS: &str = "mounts ";
@@ -78,6 +78,13 @@ impl Placement {
     pub fn is_home_for_project_path(&self) -> bool {
         let name = self.home.as_ref().and_then(|reason| reason.strip_prefix(MOUNTS));
         name.is_some_and(|name| name.starts_with('.'))
+    }
+}
+
+impl Service {
+    /// Whether it can run only on the home host of its project.
+    pub fn needs_home(&self) -> bool {
+        self.placement.home.is_some() && !self.is_global
     }
 }
 
