@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use fleet_commands::mounts::{folder_of, mounted_paths};
 use fleet_types::backups::{Machine, Part, copy_to_restore};
 use fleet_types::template::Template;
 use fleet_types::{OwnData, Project, State};
-use planner::mounts::{folder_of, mounted_paths};
 
 /// The named volumes and the writable paths of a service. None is inside another. Only its host knows its anonymous volumes.
 pub fn parts(template: &Template) -> BTreeSet<Part> {

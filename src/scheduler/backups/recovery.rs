@@ -13,11 +13,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fleet_commands::Refusal;
 use fleet_types::backups::{Machine, Part, Recovered, Saved};
 use fleet_types::volumes::Transfer;
 use fleet_types::{Goal, OwnData, Project, State, VolumeHost, peers};
 use planner::check_destination;
-use planner::commands::Refusal;
 
 use super::copies::start_from_copy;
 use super::losses::{Loss, LostService};

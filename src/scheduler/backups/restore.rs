@@ -10,13 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
+use fleet_commands::mounts::{MountedPart, mounted_parts, mounted_paths};
 use fleet_types::State;
 use fleet_types::backups::{
     Choice, Part, RestorePlan, RestoreRequest, RestoreStep, Saved, copy_to_restore, deployed,
     host_of,
 };
 use fleet_types::template::Template;
-use planner::mounts::{MountedPart, mounted_parts, mounted_paths};
 
 use super::copies::consequences;
 use super::losses::parts;

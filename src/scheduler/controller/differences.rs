@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Raw, Record as _};
+use fleet_commands::{edition, is_same};
 use fleet_types::api::Deployment;
 use fleet_types::overview::Difference;
 use fleet_types::template::Template;
 use fleet_types::{Project, Service, Version};
-use planner::commands::{edition, is_same};
 use serde_json::Value;
 
 /// Maximum number of differences of a version.

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::{Options, StoredSecret, StoredSecrets};
+use fleet_commands::{Given, LostVariables, apply};
 use fleet_types::api::{Change, Deployment};
 use fleet_types::images::{Choice, ImageMemory, ImageOrder, Provenance, Situation, Tag};
 use fleet_types::template::Template;
 use fleet_types::{Host, Image, Project, State};
-use planner::commands::{Given, LostVariables, apply};
 use record::{Raw, Record as _};
 use tempfile::TempDir;
 

@@ -6,8 +6,8 @@
 use fleet_types::api::Deployment;
 use fleet_types::{Goal, Instance, OwnData, Progress, Project, Service, Standing, State, Wanted};
 
-use crate::commands::{Refusal, refuse};
 use crate::plan::dry_run;
+use fleet_commands::{Refusal, refuse};
 
 /// What a user can do about a copy that has no host.
 #[derive(Clone, Copy, Debug, thiserror::Error)]

@@ -1,11 +1,11 @@
 //! Decides what the scheduler does next. No function here reads a clock, the store or the network.
 //!
 //! Each decision is a function from the records ([`State`](fleet_types::State)) to new records, which the caller writes. So
-//! the same input gives the same result, a test needs no cluster, and `--dry-run` runs the real code.
+//! the same input gives the same result, a test needs no cluster, and `--dry-run` runs the real code. The record of a project
+//! comes from [`fleet_commands`].
 //!
 //! | input | function | result |
 //! |---|---|---|
-//! | a command for a project | [`commands::apply`] | the project's next record |
 //! | the projects and the hosts' reports | [`plan()`] | a [`Plan`]: the next assignments, each with its reason |
 //! | an update | [`check_feasible`] | a refusal, if a copy would have no host |
 //! | a plan | [`check()`] | the rules that it breaks; the leader drops such a plan |
@@ -28,9 +28,7 @@
 //!   singleton has one even then, and so has a service with storage, unless it asks to start first.
 
 mod check;
-pub mod commands;
 mod feasibility;
-pub mod mounts;
 mod plan;
 mod reasons;
 pub mod snapshots;

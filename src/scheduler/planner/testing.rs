@@ -12,8 +12,8 @@ use fleet_types::{Host, Progress, Project, Report, Resources, Service, State, Wa
 use serde_json::{Value, json};
 
 use crate::check::check;
-use crate::commands::{Given, apply};
 use crate::plan::{carry_out, find_losses, plan};
+use fleet_commands::{Given, apply};
 
 /// The time at which a fleet begins: 2026-01-01 in UTC.
 pub const MIDNIGHT: u64 = 1_767_225_600;

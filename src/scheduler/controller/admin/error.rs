@@ -2,10 +2,10 @@
 
 use base::model::Unavailable;
 use client::StoreError;
+use fleet_commands::Refusal;
 use fleet_types::confinement::Forbidden;
 use ingress::CommandError;
 use overlay::DirectoryError;
-use planner::commands::Refusal;
 
 /// Why a command was not carried out.
 #[derive(Debug, thiserror::Error)]

@@ -9,6 +9,10 @@ use base::model::{
 };
 use base::time;
 use client::{Batch, Client, Raw, Record, Stored};
+use fleet_commands::{
+    Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
+    rollback_effects, route_changes,
+};
 use fleet_types::api::{
     Accepted, Action, Change, Decision, Deployment, FleetView, HostChange, HostView, Manner,
     ProjectView, Relocation,
@@ -23,10 +27,6 @@ use fleet_types::volumes::ConversionPlan;
 use fleet_types::{HostSettings, Options, Project, Service, State, Summary, keys};
 use futures::future::BoxFuture;
 use overlay::Directory;
-use planner::commands::{
-    Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
-    rollback_effects, route_changes,
-};
 use planner::standby::Commanded;
 use planner::transfers::{add_other_projects, assume_converted, relocation};
 use planner::{check_feasible, dry_run, may_be_infeasible};

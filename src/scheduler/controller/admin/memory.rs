@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use base::model::Feature;
 use base::time;
 use client::{Operation, Raw, Record, StoreError, Stored};
+use fleet_commands::is_name;
 use fleet_types::api::Change;
 use fleet_types::images::{ImageMemory, ImageOrder};
 use fleet_types::incidents::{Incident, Incidents};
 use fleet_types::limits::PROJECT_BYTES_MAX;
 use fleet_types::secrets::{SecretChange, SecretOutcome, Secrets};
 use fleet_types::{Project, State, keys};
-use planner::commands::is_name;
 
 use super::error::{AdminError, refuse};
 use super::handle::{ATTEMPTS_MAX, Admin};

@@ -1,4 +1,4 @@
-//! What a server does for an administrator. [`planner::commands`] turns a command into the project's next
+//! What a server does for an administrator. [`fleet_commands`] turns a command into the project's next
 //! record, `review` says what that changes, and `handle` writes it. `views` answers questions, and `memory` has the
 //! records that outlast `down`.
 

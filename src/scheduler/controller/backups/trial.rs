@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
 use base::time;
 use engines::backups::{Result, Trial, Work, failure, folder_of, name_in_snapshot};
 use engines::images;
+use fleet_commands::mounts::{mounted_parts, mounted_paths};
 use fleet_types::backups::{
     Machine, Part, SERVICE, Saved, ServiceRecord, Test, TestDepth, age, deployed, host_of,
     saving_host, size,
 };
 use fleet_types::template::Template;
 use fleet_types::{SLOT, Service, State};
-use planner::mounts::{mounted_parts, mounted_paths};
 use serde_json::{Value, json};
 
 use super::handle::{Backups, Records};

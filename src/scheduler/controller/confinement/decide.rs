@@ -175,7 +175,7 @@ impl Guarded {
     /// The ids of the containers that have a volume of the token.
     async fn users(&self, volumes: Vec<String>) -> Result<Value> {
         match volumes.as_slice() {
-            [one] if planner::commands::is_name(one) => {
+            [one] if fleet_commands::is_name(one) => {
                 drop(self.volume(one, Access::Write).await?);
             }
             _ => return Err(GateError::Denied("list the containers of a host, or remove images")),

@@ -139,7 +139,7 @@ fn name_in<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
         "/containers/" | "/exec/" => {
             name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
         }
-        "/volumes/" | "/networks/" => planner::commands::is_name(name),
+        "/volumes/" | "/networks/" => fleet_commands::is_name(name),
         _ => Reference::parse(name).is_ok(),
     };
     is_valid.then_some(name)

@@ -8,12 +8,12 @@ use bollard::models::{ContainerInspectResponse, ImageInspect};
 use bollard::query_parameters::InspectImageOptions;
 use client::{Raw, Record as _, Stored};
 use engines::found;
+use fleet_commands::{Given, apply};
 use fleet_types::api::{Change, Deployment};
 use fleet_types::confinement::{Claims, Forbidden, Why, check_image_settings};
 use fleet_types::images::{ImageMemory, Reference};
 use fleet_types::template::Template;
 use fleet_types::{Image, Project, Service, State, keys, labels};
-use planner::commands::{Given, apply};
 use tokio::time::timeout;
 
 use crate::admin::{Admin, AdminError, decoded};

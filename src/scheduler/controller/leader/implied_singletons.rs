@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use base::model::Index;
+use fleet_commands::with_implied_singletons;
 use fleet_types::keys;
 use planner::Plan;
-use planner::commands::with_implied_singletons;
 
 use super::mirror::Mirror;
 

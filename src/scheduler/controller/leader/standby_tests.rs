@@ -11,7 +11,7 @@ use fleet_types::volumes::{AnonymousVolume, Intent, Kind, Luggage, VolumeChange}
 use fleet_types::{Project, Standing, Wanted};
 use serde_json::json;
 
-use planner::commands::{self, Given};
+use fleet_commands::Given;
 use planner::standby::{self, Facts};
 use planner::testing::{Fleet, on};
 
@@ -95,7 +95,8 @@ impl Case {
         let salt = format!("salt {}", blobs.len());
         let first = Project { home_id: Some(home.clone()), home, salt, ..Project::default() };
         let given = Given { first, now: 0, blob: &|id| blobs.get(id).cloned() };
-        let changed = commands::apply(state, "p", change, &given).map_err(|why| why.to_string())?;
+        let changed =
+            fleet_commands::apply(state, "p", change, &given).map_err(|why| why.to_string())?;
 
         blobs.extend(changed.blobs);
         let blob = |id: &str| -> Option<Raw> { blobs.get(id).cloned() };

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use base::time;
+use fleet_commands::is_name;
 use fleet_types::State;
 use fleet_types::ingress::{
     CHALLENGE, Provider, Tls, ZONE, Zone, ZoneChange, challenge_of, has_zone_for_challenge,
     is_host, is_site, zone_of,
 };
-use planner::commands::is_name;
 use reqwest::Url;
 use tokio::time::timeout;
 

@@ -13,9 +13,9 @@ use record::{Raw, Record as _};
 
 use super::parts::{Finder, mounts};
 use super::{conversion, hosts};
-use crate::commands::{Refusal, refuse};
 use crate::plan::has_movable_volumes;
 use crate::plan::mix;
+use fleet_commands::{Refusal, refuse};
 
 /// What a command means for the standby.
 #[derive(Debug, Default)]

@@ -9,9 +9,9 @@ use fleet_types::{Placeholders, Project, Service, State};
 use record::{Raw, Record as _};
 use serde_json::Value;
 
-use crate::commands::{Refusal, refuse};
-use crate::mounts::{mounted_parts, mounted_paths};
 use crate::plan::mix;
+use fleet_commands::mounts::{mounted_parts, mounted_paths};
+use fleet_commands::{Refusal, refuse};
 
 /// Maximum number of parts. Each bind mount is a mount of the host too.
 const PARTS_MAX: usize = 500;

@@ -3,9 +3,9 @@
 use fleet_types::api::{Action, Change};
 use serde_json::{Value, json};
 
-use crate::commands::assume_brought_home;
 use crate::dry_run;
 use crate::testing::{Fleet, on};
+use fleet_commands::assume_brought_home;
 
 fn up(placement: &Value, template: Value) -> Change {
     let mut change = Fleet::deployment(&json!({"app": {"placement": placement}}));

@@ -6,10 +6,10 @@ use fleet_types::{Host, Project, Summary, Wanted};
 use serde_json::{Value, json};
 
 use crate::check::check;
-use crate::commands::{Given, apply};
 use crate::plan::{Plan, plan};
 use crate::testing::{Fleet, on};
 use crate::transfers::{self, relocation};
+use fleet_commands::{Given, apply};
 
 fn with_folder() -> Value {
     json!({"db": {"placement": {"home": "mounts ./pgdata"}}, "web": {}})

@@ -8,9 +8,9 @@ use fleet_types::volumes::{Intent, Kind, VolumeChange};
 use fleet_types::{Project, Strain, Summary};
 use serde_json::{Value, json};
 
-use crate::commands::{Given, apply};
 use crate::testing::{Fleet, on};
 use crate::transfers;
+use fleet_commands::{Given, apply};
 
 /// `db1` to `dbN`, each with a named volume of the same name, and with these other settings of its placement.
 fn named(count: usize, placement: &Value) -> Value {

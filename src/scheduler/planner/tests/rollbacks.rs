@@ -7,8 +7,8 @@ use fleet_types::outcome::{DeploymentState, Obstacle, Outcome};
 use fleet_types::secrets::Secrets;
 use serde_json::{Value, json};
 
-use crate::commands::rollback_effects;
 use crate::testing::Fleet;
+use fleet_commands::rollback_effects;
 
 fn web(version: u32) -> Value {
     json!({"web": {"version": version}})

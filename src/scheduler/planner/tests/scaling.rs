@@ -6,10 +6,10 @@ use fleet_types::api::Change;
 use fleet_types::{ContainerUse, Sample, Summary};
 use serde_json::{Value, json};
 
-use crate::commands::{Given, apply};
 use crate::plan::mix;
 use crate::testing::{Fleet, MIDNIGHT};
 use crate::usage_history::{Demands, Moment};
+use fleet_commands::{Given, apply};
 
 /// The load for which one copy is enough, in thousandths of a processor.
 const TARGET: u64 = 600;

@@ -5,8 +5,8 @@ use fleet_types::template::NamedVolume;
 use fleet_types::{Phase, Service, Summary, Wanted};
 use serde_json::{Value, json};
 
-use crate::commands::with_implied_singletons;
 use crate::testing::Fleet;
+use fleet_commands::with_implied_singletons;
 
 /// Deploys `db` with these fields and mounts. Its volume `data` belongs to a plugin.
 fn deployment(mut fields: Value, mounts: &Value, is_remote: bool) -> Change {

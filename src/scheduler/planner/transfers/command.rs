@@ -8,8 +8,8 @@ use fleet_types::volumes::{
 use fleet_types::{Standing, State, VolumeHost};
 
 use super::{conversion, copies, replicas};
-use crate::commands::{Refusal, refuse};
 use crate::plan::{Cargo, check_host, companions, replicas_with, users};
+use fleet_commands::{Refusal, refuse};
 
 /// Maximum number of transfers under way, of the volumes of one, and of leftovers.
 const OPEN_MAX: usize = 8;

@@ -8,7 +8,7 @@ use fleet_types::volumes::{Conversion, Transfer, Update};
 use fleet_types::{CopyData, Standing, State, VolumeHost, VolumePattern};
 
 use super::command::{check_volume, locate};
-use crate::commands::{Refusal, refuse};
+use fleet_commands::{Refusal, refuse};
 
 /// The transfer for a conversion.
 pub(super) fn begin(state: &State, conversion: &Conversion) -> Result<Transfer, Refusal> {

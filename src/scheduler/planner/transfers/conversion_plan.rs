@@ -12,7 +12,7 @@ use fleet_types::volumes::{Conversion, ConversionPlan, Update};
 use fleet_types::{Project, Standing, State};
 
 use super::conversion::{begin, write_end};
-use crate::commands::{Refusal, ServiceChange, refuse};
+use fleet_commands::{Refusal, ServiceChange, refuse};
 
 /// Plans the conversions that a deployment needs, and makes `state` what it is after them.
 ///

@@ -6,8 +6,8 @@ use fleet_types::volumes::Update;
 use fleet_types::{CopyData, Service, State, VolumeHost, primaries};
 
 use super::command::{check_volume, forget};
-use crate::commands::{Refusal, refuse};
 use crate::plan::can_refill;
+use fleet_commands::{Refusal, refuse};
 
 /// A deployed service with the copy that has a volume.
 struct Owner<'a> {

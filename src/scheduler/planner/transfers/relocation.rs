@@ -15,9 +15,9 @@ use record::{Raw, Record as _};
 
 use super::command::apply;
 use super::owners::has_host_ids;
-use crate::commands::{Given, Refusal, refuse};
-use crate::mounts::{folder_of, mounted_paths};
 use crate::plan::{cargo_of, companions, has_movable_volumes};
+use fleet_commands::mounts::{folder_of, mounted_paths};
+use fleet_commands::{Given, Refusal, refuse};
 
 /// What it means for its data if the stored project `name` becomes `after`.
 ///

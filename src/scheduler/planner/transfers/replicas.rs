@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use fleet_types::volumes::{MovedReplica, Transfer};
 use fleet_types::{State, Wanted};
 
-use crate::commands::{Refusal, refuse};
 use crate::plan::{Cargo, cargo_of};
+use fleet_commands::{Refusal, refuse};
 
 /// Maximum number of replicas in one move. All transfers share one record.
 const REPLICAS_MAX: usize = 100;

@@ -11,6 +11,11 @@ pub enum Refusal {
     Invalid(String),
 }
 
-pub(crate) fn refuse<T>(why: String) -> Result<T, Refusal> {
+/// Refuses a command that the caller has to change.
+///
+/// # Errors
+///
+/// Always: [`Refusal::Invalid`] with this sentence.
+pub fn refuse<T>(why: String) -> Result<T, Refusal> {
     Err(Refusal::Invalid(why))
 }

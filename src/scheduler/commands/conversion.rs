@@ -15,10 +15,14 @@ pub(super) struct ChangedVolume {
 }
 
 /// A service of a project, before and after a command.
-pub(crate) struct ServiceChange<'a> {
+pub struct ServiceChange<'a> {
+    /// The records before the command.
     pub state: &'a State,
+    /// The name of the project.
     pub project: &'a str,
+    /// The name of the service.
     pub name: &'a str,
+    /// The service after the command.
     pub new: &'a Service,
     /// All services of the project after the command.
     pub services: Vec<&'a Service>,
@@ -110,7 +114,7 @@ impl<'a> ServiceChange<'a> {
     }
 
     /// A volume of the service that no host has, also not for another copy.
-    pub(crate) fn new_volume(&self) -> Option<String> {
+    pub fn new_volume(&self) -> Option<String> {
         let placement = &self.new.placement;
         let patterns = placement.copy_volumes.keys().map(|pattern| &pattern.0);
         let mut all =
@@ -119,7 +123,11 @@ impl<'a> ServiceChange<'a> {
     }
 
     /// `None` if the service needs no conversion.
-    pub(crate) fn conversion(&self) -> Result<Option<Conversion>, Refusal> {
+    ///
+    /// # Errors
+    ///
+    /// If its volumes have changed in a way that no conversion covers.
+    pub fn conversion(&self) -> Result<Option<Conversion>, Refusal> {
         let changed = self.changed_volumes()?;
         let Some(is_to_copies) = changed.first().map(|volume| volume.is_to_copies) else {
             return Ok(None);

@@ -97,7 +97,7 @@ mod tests {
     use fleet_types::api::{Definition, Deployment};
 
     use super::*;
-    use crate::commands::apply;
+    use crate::apply;
 
     /// A service whose `./conf` has this content, and whose `./certs` never changes.
     fn up(conf: &str) -> Change {

@@ -1,0 +1,37 @@
+//! Turns a command into the project's next record. No function here reads a clock, the store or the network.
+//!
+//! A command such as `up`, `scale` or `rollback` only changes what the administrator wants. No container changes here: the
+//! controller writes the new record, and the planner's next plan follows from it.
+//!
+//! Start reading at [`apply`] in `change`, which applies and validates the command. `history` keeps the earlier versions for
+//! a rollback, and `home` gives a project another home host. [`mounts`] finds the paths and volumes in a template.
+//!
+//! Most tests of this crate are scenarios of the planner, because they follow a command to its containers.
+
+mod brought_home;
+mod change;
+mod checkouts;
+mod conversion;
+mod copy_volumes;
+mod held_files;
+mod history;
+mod home;
+pub mod mounts;
+mod refusal;
+mod release;
+mod rollback_effects;
+mod route_changes;
+mod shared_volumes;
+mod variables;
+
+pub use brought_home::assume_brought_home;
+pub use change::{Changed, Given, apply, is_name};
+pub use checkouts::KeptModes;
+pub use conversion::ServiceChange;
+pub use history::{Edition, edition, is_same, kept_images};
+pub use home::{data_home, move_data_home};
+pub use refusal::{Refusal, refuse};
+pub use rollback_effects::rollback_effects;
+pub use route_changes::route_changes;
+pub use shared_volumes::with_implied_singletons;
+pub use variables::LostVariables;
