@@ -128,6 +128,7 @@ pub(super) const CRATES: &[Crate] = &[
         folder: "src/scheduler/planner",
         may_use: &["fleet-commands", "fleet-types", "record", "units"],
         layers: &[
+            &["fit"],
             &["reasons"],
             &["plan", "usage_history"],
             &["check", "feasibility", "snapshots", "standby", "transfers"],

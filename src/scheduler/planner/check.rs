@@ -1,5 +1,8 @@
-//! Checks a plan before it is carried out. It shares no code with the planner, and knows only what must
-//! never happen. The leader drops a plan that fails here.
+//! Checks a plan before it is carried out. It knows only what must never happen, and the leader drops a plan that fails here.
+//!
+//! It finds out by itself what a plan does, without the planner's view, pins or loads, so that one mistake can't be in both.
+//! What a rule of placement means, it asks [`crate::fit`], as the planner does: if the two read a rule differently, every plan
+//! of the project would be dropped. So this check can't find a mistake inside such a rule; the tests of the rule have to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,6 +13,7 @@ use fleet_types::{
     Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted,
 };
 
+use crate::fit::Rules;
 use crate::plan::Plan;
 
 /// A rule that a plan breaks.
@@ -266,14 +270,12 @@ impl Checker<'_> {
         if old.is_some() {
             return Ok(());
         }
-        for constraint in &service.placement.constraints {
-            let value = self.state.attribute(host, &constraint.attribute);
-            let is_equal = value.map(str::to_lowercase) == Some(constraint.value.to_lowercase());
-            require(is_equal == constraint.is_equal, "its host doesn't meet a constraint")?;
-        }
-        let (platforms, record) = (&service.image.platforms, self.state.hosts.get(host));
-        let runs_it = record.is_some_and(|record| platforms.contains(&record.platform));
-        require(platforms.is_empty() || runs_it, "its host can't run the image")
+
+        // Only a container that is new on its host has to fit. Another one may be there because it can't leave.
+        let Self { state, plan, project } = *self;
+        let rules = Rules { state, project_name: &plan.project, project, service };
+        require(rules.meets_constraints(host).is_ok(), "its host doesn't meet a constraint")?;
+        require(rules.runs_image(host).is_ok(), "its host can't run the image")
     }
 
     fn is_home(&self, host: &str) -> Rule {

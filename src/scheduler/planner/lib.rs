@@ -14,8 +14,8 @@
 //! | a command, or the reports of a standby | [`standby`] | which host has the data, and which one takes over |
 //! | a snapshot of the store | [`snapshots`] | the projects that its restore leaves as they are |
 //!
-//! Start reading at `plan`. `check` shares no code with it, so that one mistake can't be in both. `reasons` has the
-//! sentences with which plans explain themselves.
+//! Start reading at `plan`. [`fit`] has the rules of placement, and says how to add one. `check` asks `fit` what a rule
+//! means, but finds out by itself what a plan does. `reasons` has the sentences with which plans explain themselves.
 //!
 //! # Invariants
 //!
@@ -29,6 +29,7 @@
 
 mod check;
 mod feasibility;
+mod fit;
 mod plan;
 mod reasons;
 pub mod snapshots;

@@ -266,9 +266,7 @@ impl State {
 
     /// Whether a host meets a constraint.
     pub fn meets(&self, host: &str, constraint: &Constraint) -> bool {
-        let value = self.attribute(host, &constraint.attribute);
-        value.is_some_and(|value| value.eq_ignore_ascii_case(&constraint.value))
-            == constraint.is_equal
+        constraint.is_met_by(self.attribute(host, &constraint.attribute))
     }
 
     /// The value that a host has for an attribute.

@@ -120,7 +120,7 @@ fn needs(state: &State) -> BTreeMap<Variant, Need> {
 /// The same for the hosts of one platform, by the ids of the images.
 fn needs_on(state: &State, platform: &Platform) -> BTreeMap<String, Need> {
     let is_other = |host: &str| state.hosts.get(host).is_some_and(|own| own.platform != *platform);
-    let runs = |image: &Image| image.platforms.is_empty() || image.platforms.contains(platform);
+    let runs = |image: &Image| platform.runs(&image.platforms);
     let is_up = |host: &str| state.standing(host) == Standing::Up;
     let mut needs = BTreeMap::<String, Need>::new();
     for (name, project) in state.projects.iter().filter(|(_, project)| !project.is_ending) {

@@ -63,7 +63,7 @@ impl<'a> Context<'a> {
     pub(super) fn hosts(&self, platforms: &BTreeSet<Platform>) -> Vec<&'a str> {
         let mut hosts: Vec<_> = self.fleet.hosts.iter().collect();
         hosts.retain(|(_, view)| {
-            let fits = platforms.is_empty() || platforms.contains(&view.host.platform);
+            let fits = view.host.platform.runs(platforms);
             fits && view.is_up && view.host.problem.is_none() && !view.host.is_away
         });
         hosts.sort_by_key(|(name, view)| (*name != self.home, view.settings.is_drained));

@@ -38,7 +38,7 @@ impl<'a> Draft<'a> {
         self.add_reach(&endpoint_mode)?;
         self.add_copies(self.service.scale.or(replicas).unwrap_or(1))?;
         self.add_restart(restart_policy.as_ref(), mode.ends_with("-job"))?;
-        self.add_constraints(&placement)
+        self.add_placement_rules(&placement)
     }
 
     /// An extension may stand in the service or under `deploy`.
@@ -135,7 +135,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    fn add_constraints(&mut self, placement: &compose::Placement) -> Result {
+    /// Reads the keys that limit or rank the hosts. `planner/fit.rs` applies them, and says how to add one.
+    fn add_placement_rules(&mut self, placement: &compose::Placement) -> Result {
         let compose::Placement { constraints, preferences, max_replicas_per_node } = placement;
         for (index, text) in constraints.iter().enumerate() {
             let why =
@@ -144,12 +145,15 @@ impl<'a> Draft<'a> {
             let constraint = constraint(text).ok_or_else(|| self.refuse(&key, &why))?;
             self.record.placement.constraints.push(constraint);
         }
+
         for (index, Preference { spread }) in preferences.iter().enumerate() {
             let why = format!("can't spread over {spread:?}; {ATTRIBUTES}");
             let key = format!("deploy.placement.preferences.{index}");
             let attribute = attribute(spread).ok_or_else(|| self.refuse(&key, &why))?;
             self.record.placement.spread_over.push(attribute);
         }
+
+        // A limit of 0 means that there is none.
         let limit = u32::try_from(*max_replicas_per_node).ok();
         self.record.placement.copies_a_host = limit.filter(|limit| *limit > 0);
         Ok(())

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BinaryHeap};
 use fleet_types::Service;
 
 use super::copy_pins::ServicePins;
-use super::fit::{Loads, admits, has_room};
 use super::gathering::Gathering;
+use super::loads::Loads;
 use super::peers::PeerHosts;
 use super::view::{Placed, PlanningView, mix};
-use crate::reasons::{NoHostFits, Preference, Unfit, UnfitHost, WhyHere};
+use crate::fit::Zone;
+use crate::reasons::{NoHostFits, Preference, UnfitHost, WhyHere};
 
 /// How good a host is. The lowest rank wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,9 +30,6 @@ struct Rank<'a> {
     host: &'a str,
 }
 
-/// The values of a host for the attributes of `spread_over`, or the first of them.
-type Values<'a> = Vec<Option<&'a str>>;
-
 /// The hosts that may still get a container of one service.
 pub(super) struct Chooser<'s, 'a> {
     view: &'s PlanningView<'a>,
@@ -41,9 +39,9 @@ pub(super) struct Chooser<'s, 'a> {
     /// `None` if the service has a copy already, or doesn't follow its project.
     gathering: Option<&'s Gathering<'a>>,
     peers: Option<PeerHosts<'a>>,
-    heaps: BTreeMap<Values<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
+    heaps: BTreeMap<Zone<'a>, BinaryHeap<Reverse<Rank<'a>>>>,
     copies_by_host: BTreeMap<&'a str, u32>,
-    copies_by_values: BTreeMap<Values<'a>, u32>,
+    copies_by_values: BTreeMap<Zone<'a>, u32>,
     refusals: Vec<UnfitHost<'a>>,
 }
 
@@ -80,7 +78,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
             chooser.gathering = Some(Gathering::of(view, loads, seed));
         }
         for host in view.state.hosts.keys() {
-            match admits(view, service, host) {
+            match view.rules(service).admits(host) {
                 Ok(()) => chooser.offer(host, loads),
                 Err(unfit) => chooser.refusals.push(unfit.of(host)),
             }
@@ -100,7 +98,7 @@ impl<'s, 'a> Chooser<'s, 'a> {
 
     /// Takes a place on the best host, and returns it with the reason.
     pub(super) fn take(&mut self, loads: &mut Loads<'a>) -> Option<(&'a str, WhyHere<'a>)> {
-        let crowding = |values: &Values<'a>| -> Vec<u32> {
+        let crowding = |values: &Zone<'a>| -> Vec<u32> {
             let of = |length| self.copies_by_values.get(&values[..length]).copied().unwrap_or(0);
             (1..=values.len()).map(of).collect()
         };
@@ -152,14 +150,9 @@ impl<'s, 'a> Chooser<'s, 'a> {
         }
     }
 
-    fn values(&self, host: &'a str) -> Values<'a> {
-        let attributes = self.service.placement.spread_over.iter();
-        attributes.map(|attribute| self.view.state.attribute(host, attribute)).collect()
-    }
-
     fn count(&mut self, host: &'a str) {
         *self.copies_by_host.entry(host).or_default() += 1;
-        let values = self.values(host);
+        let values = self.view.rules(self.service).zone(host);
         for length in 1..=values.len() {
             *self.copies_by_values.entry(values[..length].to_vec()).or_default() += 1;
         }
@@ -169,13 +162,14 @@ impl<'s, 'a> Chooser<'s, 'a> {
     fn offer(&mut self, host: &'a str, loads: &mut Loads<'a>) {
         let (placement, load) = (&self.service.placement, loads.of(host));
         let copies = self.copies_by_host.get(host).copied().unwrap_or(0);
-        let room = match placement.copies_a_host {
-            Some(most) if copies >= most => Err(Unfit::Copies(copies)),
-            _ => has_room(self.view, self.service, host, load),
-        };
+
+        let rules = self.view.rules(self.service);
+        let room =
+            rules.allows_replicas(copies as usize, 1).and_then(|()| rules.has_room(host, load));
         if let Err(unfit) = room {
             return self.refusals.push(unfit.of(host));
         }
+
         let fullness = load.fullness(self.view.state, host);
         // Of several copies, only one is drawn to the project. The others go to the emptiest hosts.
         let farthest = if self.service.replicas > 1 { 1 } else { usize::MAX };
@@ -189,6 +183,6 @@ impl<'s, 'a> Chooser<'s, 'a> {
             luck: mix(self.seed, host),
             host,
         };
-        self.heaps.entry(self.values(host)).or_default().push(Reverse(rank));
+        self.heaps.entry(rules.zone(host)).or_default().push(Reverse(rank));
     }
 }

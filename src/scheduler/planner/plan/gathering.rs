@@ -14,9 +14,10 @@ use std::collections::BTreeMap;
 
 use fleet_types::{Goal, Service};
 
-use super::fit::{Load, Loads, admits, has_capacity, has_room, suits};
+use super::loads::Loads;
 use super::pins::volumes;
 use super::view::{PlanningView, mix};
+use crate::fit::Load;
 use crate::reasons::{Unfit, UnfitHost};
 
 /// A host that uses so many percent of its memory has no room, whatever is reserved there. Its processors
@@ -95,7 +96,10 @@ impl<'a> Gathering<'a> {
         load: &Load<'a>,
     ) -> UnfitHost<'a> {
         let home = view.project.home.as_str();
-        let fits = admits(view, service, home).and_then(|()| has_room(view, service, home, load));
+        let fits = view
+            .rules(service)
+            .admits(home)
+            .and_then(|()| view.rules(service).has_room(home, load));
         fits.err().unwrap_or(self.why_not_home).of(home)
     }
 }
@@ -135,13 +139,13 @@ fn fits_all<'a>(
     host: &str,
     mut load: Load<'a>,
 ) -> bool {
-    let mut candidates = members
-        .iter()
-        .filter(|(_, service)| service.goal != Goal::Stopped && suits(view, service, host).is_ok());
+    let mut candidates = members.iter().filter(|(_, service)| {
+        service.goal != Goal::Stopped && view.rules(service).suits(host).is_ok()
+    });
     candidates.all(|&(name, service)| {
         let there = view.copies(name).iter().filter(|copy| copy.host == host).count();
         (there..service.replicas as usize).all(|_| {
-            let fits = has_capacity(view.state, service, host, &load).is_ok();
+            let fits = view.rules(service).has_capacity(host, &load).is_ok();
             load.add(name, service);
             fits
         })

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use fleet_types::Standing;
 
-use super::fit::{admits, has_room, suits};
 use super::removal::remove;
 use super::service::{Missing, ServicePlanner};
 use super::updater::Updater;
@@ -15,7 +14,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     /// A container of a global service never moves, and waits for its host.
     pub(super) fn review_global(&mut self, placed: &Placed<'a>) {
         let Updater { view, name, service, .. } = self.updater;
-        let unfit = match suits(view, service, placed.host) {
+        let unfit = match view.rules(service).suits(placed.host) {
             Ok(()) if view.state.is_drained(placed.host) => Err(Unfit::Drained),
             other => other,
         };
@@ -49,7 +48,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             view.copies(name).iter().chain(leaving).map(|copy| copy.host).collect();
         let mut refusals = Vec::new();
         for host in view.state.hosts.keys().filter(|host| !served.contains(host.as_str())) {
-            let admitted = admits(view, service, host);
+            let admitted = view.rules(service).admits(host);
             // A host that is cut off should have a copy, so the lack of it is reported.
             if let Some(unfit) = admitted.err().filter(|unfit| *unfit != Unfit::CutOff) {
                 refusals.push(unfit.of(host));
@@ -57,7 +56,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             }
             let Some(container) = free.next() else { return };
             if let Err(unfit) =
-                admitted.and_then(|()| has_room(view, service, host, self.loads.of(host)))
+                admitted.and_then(|()| view.rules(service).has_room(host, self.loads.of(host)))
             {
                 self.draft.unplaced(
                     name,

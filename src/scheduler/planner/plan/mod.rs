@@ -13,7 +13,7 @@
 //! | `roles` | that a primary changes last, and hands its role over first |
 //! | `newest`, `start_order` | which copy has the newest data; that the others start after it |
 //! | `needed_volumes` | that no host replaces a deleted volume by an empty one |
-//! | `fit`, `choose` | whether a host fits a service; the best one |
+//! | `loads`, `choose` | what is taken of each host; the best of the hosts that [`fit`](crate::fit) |
 //! | `gathering` | the host on which a project stays together |
 //! | `peers`, `peers_together` | different hosts for the members of one cluster; the warning if they share one |
 //! | `identity` | which machines have the data of a project from an earlier release |
@@ -35,12 +35,12 @@ mod copy_pins;
 mod dependencies;
 mod draft;
 mod dry_run;
-mod fit;
 mod gathering;
 mod global;
 mod healing;
 mod identity;
 mod jobs;
+mod loads;
 mod losses;
 mod moved_replicas;
 mod needed_volumes;

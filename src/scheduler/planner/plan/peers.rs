@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{Service, peers};
 
-use super::fit::suits;
 use super::view::PlanningView;
 use crate::reasons::SpreadPeers;
 
@@ -112,11 +111,9 @@ impl<'a> Peers<'a> {
         let needs_host = group
             .iter()
             .any(|(name, _)| self.set_of.contains_key(name) && self.host(name).is_none());
-        let suitable = view
-            .state
-            .hosts
-            .keys()
-            .filter(|host| group.iter().all(|(_, service)| suits(view, service, host).is_ok()));
+        let suitable = view.state.hosts.keys().filter(|host| {
+            group.iter().all(|(_, service)| view.rules(service).suits(host).is_ok())
+        });
         (needs_host && !self.is_tied(group)).then(|| suitable.count())
     }
 

@@ -10,7 +10,7 @@ use fleet_types::{Standing, peers};
 
 use super::anonymous::movable_volumes;
 use super::draft::Draft;
-use super::fit::{Loads, admits, has_room};
+use super::loads::Loads;
 use super::peers::{PeerSet, Peers};
 use super::pins::{Group, groups, volumes};
 use super::view::PlanningView;
@@ -207,9 +207,9 @@ impl<'s, 'a> Crowd<'s, 'a> {
         for &host in hosts {
             let mut load = loads.of(host).clone();
             let fits = group.iter().try_for_each(|&(name, service)| {
-                admits(view, service, host)?;
+                view.rules(service).admits(host)?;
                 (0..service.replicas).try_for_each(|_| {
-                    has_room(view, service, host, &load).map(|()| load.add(name, service))
+                    view.rules(service).has_room(host, &load).map(|()| load.add(name, service))
                 })
             });
             match fits {

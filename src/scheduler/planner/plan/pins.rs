@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::{Service, Standing, State, VolumeHost};
 
 use super::copy_pins;
-use super::fit::{Load, Loads, admits, has_room, suits};
 use super::gathering::Gathering;
+use super::loads::Loads;
 use super::peers::{PeerHosts, Peers};
 use super::view::{Placed, PlanningView, mix};
+use crate::fit::Load;
 use crate::reasons::PinReason;
 
 /// The one host of a group.
@@ -229,7 +230,8 @@ pub(super) fn volume_host<'a>(
             return Err(PinReason::OnlyTwinLeft { volume, host, other });
         }
     }
-    let suit = |host: &&str| group.iter().all(|(_, service)| suits(view, service, host).is_ok());
+    let suit =
+        |host: &&str| group.iter().all(|(_, service)| view.rules(service).suits(host).is_ok());
     if found.iter().any(suit) {
         found.retain(suit);
     }
@@ -285,7 +287,7 @@ fn choose<'a>(
     let copies = || group.iter().flat_map(|(name, _)| view.copies(name));
     let is_good = |host: &str| {
         !state.is_drained(host)
-            && group.iter().all(|(_, service)| suits(view, service, host).is_ok())
+            && group.iter().all(|(_, service)| view.rules(service).suits(host).is_ok())
     };
     let home = view.project.home.as_str();
     let gathers = group.iter().all(|(_, service)| service.placement.gathers());
@@ -310,9 +312,9 @@ fn choose<'a>(
         }
         let fullness = load.fullness(state, host);
         let fits = group.iter().try_for_each(|&(name, service)| {
-            admits(view, service, host)?;
+            view.rules(service).admits(host)?;
             (0..service.replicas).try_for_each(|_| {
-                has_room(view, service, host, &load).map(|()| load.add(name, service))
+                view.rules(service).has_room(host, &load).map(|()| load.add(name, service))
             })
         });
         let is_away_from_home = has_ports && host != home;

@@ -29,6 +29,7 @@ use super::removal::{remove, why_not_ready};
 use super::service::{Missing, ServicePlanner};
 use super::updater::Updater;
 use super::view::{Placed, PlanningView};
+use crate::fit::Zone;
 use crate::reasons::{Cause, Imbalance, WhyHere};
 
 /// A host that uses this much gives copies.
@@ -60,8 +61,6 @@ pub(super) struct Round<'a> {
 
 /// The processors and the memory, in this order.
 type Shares = [u64; 2];
-/// The values of a host for the attributes of `spread_over`, or the first of them.
-type Zone<'a> = Vec<Option<&'a str>>;
 
 impl<'a> Round<'a> {
     pub(super) fn new(state: &'a State) -> Self {
@@ -247,8 +246,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     }
 
     fn zone(&self, host: &'a str) -> Zone<'a> {
-        let attributes = self.updater.service.placement.spread_over.iter();
-        attributes.map(|attribute| self.updater.view.state.attribute(host, attribute)).collect()
+        self.updater.view.rules(self.updater.service).zone(host)
     }
 
     fn use_of(&self, placed: &Placed<'_>) -> Resources {
@@ -275,7 +273,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             round.free.iter().map(|(host, all)| (spread.copies(host), *all, *host)).collect();
         hosts.sort_unstable();
         for (copies, _, host) in hosts {
-            if service.placement.copies_a_host.is_none_or(|most| copies < most)
+            if view.rules(service).allows_replicas(copies as usize, 1).is_ok()
                 && self.pins.peers.as_ref().is_none_or(|peers| peers.on(host) == 0)
                 && self.has_place(host)
             {

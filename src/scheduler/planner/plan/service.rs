@@ -10,8 +10,8 @@ use super::choose::Chooser;
 use super::copy_pins::{ServicePins, old_volume};
 use super::dependencies::{Gate, gate, gate_after_transfer, gate_of_upkeep, is_still_needed};
 use super::draft::Draft;
-use super::fit::{Loads, admits, has_room, suits};
 use super::healing::heal;
+use super::loads::Loads;
 use super::pins::Pin;
 use super::pre_start::PreStart;
 use super::progress::RolloutProgress;
@@ -211,7 +211,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 .is_none_or(|pin| !pin.is_fixed || pin.host == Some(placed.host))
                 && old_volume(view, service, instance.number, placed.host).is_none();
             let is_unsuited =
-                placed.standing == Standing::Up && suits(view, service, placed.host).is_err();
+                placed.standing == Standing::Up && view.rules(service).suits(placed.host).is_err();
             let is_too_large = self.outgrows_host(placed);
             let may_advance = is_with_its_data && !is_too_large && !has_lost_data;
             if is_unsuited || !may_advance {
@@ -257,7 +257,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         has_grown && placed.is_working() && view.is_outdated(placed.instance) && {
             let others = self.loads.of(placed.host).without(service);
             matches!(
-                has_room(view, service, placed.host, &others),
+                view.rules(service).has_room(placed.host, &others),
                 Err(Unfit::Processors | Unfit::Memory)
             )
         }
@@ -291,7 +291,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             Standing::Up if view.state.is_drained(host) => Err(Unfit::Drained),
             Standing::Up => match old_volume(view, service, instance.number, host) {
                 Some(volume) => Err(Unfit::OldData(volume)),
-                None => suits(view, service, host),
+                None => view.rules(service).suits(host),
             },
         };
         // While it was stopped, or with its former settings, others may have taken the room.
@@ -303,7 +303,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             let load = self.loads.of(host);
             let others =
                 if instance.wanted.is_active() { load.without(service) } else { load.clone() };
-            has_room(view, service, host, &others)
+            view.rules(service).has_room(host, &others)
         });
         if let Err(unfit) = unfit {
             return Some(WhyLeave::Unfit(unfit.of(host)));
@@ -402,16 +402,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     /// Whether a host takes one more container.
     pub(super) fn has_place(&mut self, host: &'a str) -> bool {
         let Updater { view, service, .. } = self.updater;
-        admits(view, service, host).is_ok()
-            && has_room(view, service, host, self.loads.of(host)).is_ok()
+        view.rules(service).admits(host).is_ok()
+            && view.rules(service).has_room(host, self.loads.of(host)).is_ok()
     }
 
     /// Checks a host that is not a matter of choice. It may be drained or cut off, because there is no other one.
     fn check_pinned_host(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
         let Updater { view, service, .. } = self.updater;
-        match admits(view, service, host) {
+        match view.rules(service).admits(host) {
             Ok(()) | Err(Unfit::Drained | Unfit::CutOff) => {
-                has_room(view, service, host, self.loads.of(host))
+                view.rules(service).has_room(host, self.loads.of(host))
             }
             unfit => unfit,
         }
@@ -424,12 +424,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             - missing.iter().filter(|container| container.is_lost()).count();
         for (at, container) in missing.iter().enumerate() {
             let found = if let Some((host, reason)) = self.fixed_host(container) {
-                let most = service.placement.copies_a_host.filter(|most| {
-                    copies + at >= *most as usize && !self.pins.own.contains_key(&container.number)
-                });
-                let is_fit = most
-                    .map_or_else(|| self.check_pinned_host(host), |most| Err(Unfit::Copies(most)));
-                match is_fit {
+                // All replicas share this host, unless this one returns to volumes of its own, which no limit prevents.
+                let is_allowed = if self.pins.own.contains_key(&container.number) {
+                    Ok(())
+                } else {
+                    view.rules(service).allows_replicas(copies + at, 1)
+                };
+                match is_allowed.and_then(|()| self.check_pinned_host(host)) {
                     Ok(()) => {
                         self.loads.of(host).add(name, service);
                         Ok((host, reason))

@@ -10,7 +10,7 @@ use fleet_types::standby::{Condition, ConversionStep, Standby, condition};
 use fleet_types::{Goal, Service, Standing, State, Wanted};
 
 use super::draft::Draft;
-use super::fit::{Loads, has_room, suits};
+use super::loads::Loads;
 use super::standby_delay::{Delay, delay_of_move, wants_move};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
@@ -231,14 +231,14 @@ pub(crate) fn check_standby_host(
         }
 
         let refusal = |unfit: crate::reasons::Unfit<'_>| format!("for {name}, {}", unfit.of(host));
-        suits(&view, service, host).map_err(refusal)?;
+        view.rules(service).suits(host).map_err(refusal)?;
 
         // Just after a planned move, the former active host still has the containers.
         let copies = view.copies(name).iter();
         let there = copies.filter(|copy| copy.host == host && copy.instance.wanted.is_active());
         let wanted = if service.goal == Goal::Stopped { 0 } else { service.replicas as usize };
         for _ in there.count()..wanted {
-            has_room(&view, service, host, &load).map_err(refusal)?;
+            view.rules(service).has_room(host, &load).map_err(refusal)?;
             load.add(name, service);
         }
     }

@@ -13,6 +13,7 @@ use fleet_types::{
 use super::anonymous::needs_last_look;
 use super::gathering::Gathering;
 use super::removal::is_retirement_held_up;
+use crate::fit::Rules;
 use crate::reasons::Failure;
 
 static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
@@ -259,6 +260,11 @@ impl<'a> PlanningView<'a> {
         let has_new_attachment =
             are_known && instance.basis.attachment_hash != target.attachment_hash;
         !target.has(&instance.incarnation) || has_new_attachment && !self.stays_ended(instance)
+    }
+
+    /// The rules for the hosts of one of its services.
+    pub(super) fn rules(&self, service: &'a Service) -> Rules<'a> {
+        Rules { state: self.state, project_name: self.name, project: self.project, service }
     }
 
     /// Whether a container has ended for good, and no command has asked for it since.

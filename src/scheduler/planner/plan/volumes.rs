@@ -12,7 +12,7 @@ use fleet_types::{Goal, Instance, Project, Service, Standing, State, Wanted};
 use super::anonymous::needs_last_look;
 use super::copy_pins::old_volume;
 use super::draft::{Draft, Plan};
-use super::fit::{Loads, admits, has_room};
+use super::loads::Loads;
 use super::pins;
 use super::pins::groups;
 use super::roles::{hand_over, stops_later};
@@ -275,7 +275,7 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
                     return Err(refusal(UserMisfit::OtherData { host: placed.host, why }));
                 }
             }
-            match admits(&view, service, to) {
+            match view.rules(service).admits(to) {
                 // Data that is on such a host already can still be restored there.
                 Err(Unfit::CutOff) if copies.iter().filter(moves).any(|copy| copy.host == to) => {}
                 admitted => admitted.map_err(unfit)?,
@@ -286,16 +286,13 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
                 .filter(|copy| copy.host == to && copy.instance.wanted.is_active());
             let count = only.as_ref().map_or(service.replicas as usize, BTreeSet::len);
             let staying = copies.iter().filter(|copy| copy.host == to && !moves(copy)).count();
-            if let Some(most) = service
-                .placement
-                .copies_a_host
-                .filter(|most| is_spread && staying + count > *most as usize)
-            {
-                return Err(unfit(Unfit::Copies(most)));
+            // Replicas that share a volume are on one host already, so their move changes no count.
+            if is_spread {
+                view.rules(service).allows_replicas(staying, count).map_err(unfit)?;
             }
             let wanted = if service.goal == Goal::Stopped { 0 } else { count };
             for _ in there.count()..wanted {
-                has_room(&view, service, to, &load).map_err(unfit)?;
+                view.rules(service).has_room(to, &load).map_err(unfit)?;
                 load.add(name, service);
             }
         }

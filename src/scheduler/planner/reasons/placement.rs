@@ -1,49 +1,13 @@
-//! Why a container is on its host, why it should leave, and why a host doesn't fit.
+//! Why a container is on its host, why it should leave, and why no host fits.
+//!
+//! The sentence for each rule that a host can break is beside that rule, in [`crate::fit`].
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use fleet_types::limits::CONTAINERS_A_HOST_MAX;
-use fleet_types::{Attribute, Constraint, Platform, Port};
+use fleet_types::{Attribute, Constraint};
 
-/// Why a host doesn't fit. The text follows the host's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(crate) enum Unfit<'a> {
-    #[error("is down")]
-    Down,
-    #[error("is not in the fleet, or has no Docker Engine")]
-    Unknown,
-    #[error("is another machine now")]
-    Replaced,
-    #[error("is drained")]
-    Drained,
-    #[error("can't be reached by the containers of other hosts (\"portolan status\" says why)")]
-    CutOff,
-    #[error("runs a release without x-per-replica, x-primary, x-store or pre_start")]
-    OldRelease,
-    #[error("doesn't meet {0}")]
-    Constraint(&'a Constraint),
-    #[error("is {0}, which the image is not made for")]
-    Platform(&'a Platform),
-    #[error("doesn't have the network {0}")]
-    Network(&'a str),
-    #[error("has only old data of the volume {0}")]
-    OldData(&'a str),
-    #[error("has port {}/{} in use by {}", .0.number, .0.protocol, .1)]
-    Port(&'a Port, &'a str),
-    #[error("has too few CPUs left to reserve")]
-    Processors,
-    #[error("has too little memory left to reserve")]
-    Memory,
-    #[error("has {0} of these containers, and may have no more")]
-    Copies(u32),
-    #[error("has {CONTAINERS_A_HOST_MAX} containers")]
-    Full,
-    #[error("uses most of its memory")]
-    MemoryInUse,
-    #[error("has too little room for the whole project")]
-    TooSmallForProject,
-}
+pub(crate) use crate::fit::Unfit;
 
 impl<'a> Unfit<'a> {
     /// Adds the host that doesn't fit.

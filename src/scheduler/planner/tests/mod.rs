@@ -19,6 +19,7 @@ mod problems;
 mod rebalancing;
 mod releases;
 mod rollbacks;
+mod rules;
 mod scaling;
 mod shared_volumes;
 mod slowdown;

@@ -158,6 +158,13 @@ pub struct Platform {
     pub architecture: String,
 }
 
+impl Platform {
+    /// Whether it runs an image that is made for these platforms. An image whose platforms are unknown may run anywhere.
+    pub fn runs(&self, platforms: &BTreeSet<Self>) -> bool {
+        platforms.is_empty() || platforms.contains(self)
+    }
+}
+
 impl std::fmt::Display for Platform {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.os, self.architecture)

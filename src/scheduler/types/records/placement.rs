@@ -109,6 +109,37 @@ pub struct Constraint {
     pub value: String,
 }
 
+impl Constraint {
+    /// Whether a host with this value for the attribute meets it. A host without the label meets only `!=`.
+    ///
+    /// Values are compared as Docker Swarm compares them, with Go's `strings.EqualFold`.
+    pub fn is_met_by(&self, value: Option<&str>) -> bool {
+        let wanted = self.value.chars().map(fold_case);
+        value.is_some_and(|value| value.chars().map(fold_case).eq(wanted)) == self.is_equal
+    }
+}
+
+/// Returns the same letter for all cases of a letter: Unicode's simple case folding, which never makes two letters of one.
+fn fold_case(letter: char) -> char {
+    match letter {
+        // The dotless i has the capital I only in Turkish.
+        'ı' => letter,
+        // These are second forms of letters whose capitals have several characters.
+        '\u{1fd3}' => '\u{390}',
+        '\u{1fe3}' => '\u{3b0}',
+        '\u{fb05}' => '\u{fb06}',
+        _ => {
+            // The capital joins the small letters that share it, such as the two Greek sigmas.
+            let capital = only(letter.to_uppercase()).unwrap_or(letter);
+            only(capital.to_lowercase()).unwrap_or(capital)
+        }
+    }
+}
+
+fn only(mut letters: impl ExactSizeIterator<Item = char>) -> Option<char> {
+    if letters.len() == 1 { letters.next() } else { None }
+}
+
 /// A property of a host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -164,5 +195,41 @@ impl std::fmt::Display for Constraint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let operator = if self.is_equal { "==" } else { "!=" };
         write!(f, "{} {operator} {}", self.attribute, self.value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constraints_compare_with_simple_case_folding() {
+        for (one, other, is_same) in [
+            ("east", "EAST", true),
+            ("east", "eas", false),
+            ("Köln", "KÖLN", true),
+            ("Köln", "Koln", false),
+            ("Köln", "Ko\u{308}ln", false),
+            ("οδος", "ΟΔΟΣ", true),
+            ("οδος", "οδοσ", true),
+            ("k", "\u{212a}", true),
+            ("S", "ſ", true),
+            ("ǅ", "ǆ", true),
+            ("ß", "ẞ", true),
+            ("straße", "STRASSE", false),
+            ("ı", "I", false),
+            ("İ", "i", false),
+            ("İ", "i\u{307}", false),
+            ("\u{1fd3}", "\u{390}", true),
+        ] {
+            for (value, label) in [(one, other), (other, one)] {
+                for is_equal in [true, false] {
+                    let rule =
+                        Constraint { attribute: Attribute::Id, is_equal, value: value.into() };
+                    assert_eq!(rule.is_met_by(Some(label)), is_same == is_equal, "{rule}: {label}");
+                    assert_eq!(rule.is_met_by(None), !is_equal, "{rule}");
+                }
+            }
+        }
     }
 }

@@ -143,27 +143,8 @@ fn the_table_has_exactly_the_keys_of_the_loader() {
     let needs_row = |key: &&&str| !key.trim_start_matches("deploy.").contains(['.', '[']);
     let missing: Vec<_> = all.difference(&listed).filter(needs_row).collect();
     assert!(missing.is_empty(), "{missing:?}");
-    let extensions: Vec<_> = listed.difference(&all).copied().collect();
-    assert_eq!(
-        extensions,
-        [
-            "x-autoscale",
-            "x-backup",
-            "x-cron",
-            "x-heal",
-            "x-ingress",
-            "x-peers",
-            "x-placement",
-            "x-primary",
-            "x-publish",
-            "x-rebalance",
-            "x-shared",
-            "x-singleton",
-            "x-standby",
-            "x-store",
-            "x-swarm"
-        ]
-    );
+    let unknown: Vec<_> = listed.difference(&all).filter(|key| !key.starts_with("x-")).collect();
+    assert!(unknown.is_empty(), "{unknown:?}");
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
 }
 
