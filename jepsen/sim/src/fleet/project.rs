@@ -106,7 +106,7 @@ impl Release {
                 service.cron = Some(Cron { schedule, zone: "UTC".to_owned() });
             }
             if name == FILES {
-                service.placement.home = Some("mounts ./files".to_owned());
+                service.placement.keep_home_for_mount("./files");
             } else if self.programs.contains_key(FILES) && name != WEB && name != RING {
                 // Other data, and the container of the migration, must outlast the home host.
                 let (attribute, value) = (Attribute::Hostname, HOME.to_owned());

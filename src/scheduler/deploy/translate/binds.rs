@@ -15,6 +15,7 @@ use std::path::Path;
 
 use compose::{Mount, MountType};
 use engines::files::Place;
+use fleet_types::HomeNeed;
 use fleet_types::template::{Delivery, DeliveryKind, Entry, Original};
 
 use super::draft::{Draft, Result, is_global};
@@ -115,7 +116,7 @@ impl Draft<'_> {
         let is_below =
             |roots: &[&str]| roots.iter().any(|root| Path::new(source).starts_with(root));
         if !is_below(&EVERYWHERE) {
-            self.use_host(format!("mounts {source}"));
+            self.use_host_for(HomeNeed::Mount, format!("mounts {source}"));
             // A constraint may allow several hosts, but the data is on one.
             if !mount.read_only && !is_below(&SYSTEM) && self.record.placement.home.is_none() {
                 self.stay(format!("writes to {source}"));

@@ -1,7 +1,7 @@
 //! A service during its translation, and what all steps need.
 
 use fleet_types::template::Template;
-use fleet_types::{OwnData, Service};
+use fleet_types::{HomeNeed, OwnData, Service};
 use serde_json::{Map, Value};
 
 use super::placement::Ties;
@@ -133,16 +133,16 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Keeps the service on the home host, whatever else the file says. The first reason counts.
-    fn keep_home(&mut self, reason: String) {
-        self.record.placement.home.get_or_insert(reason);
-    }
-
     /// Notes that the service uses something of its host. That means the home host, unless the file
     /// chooses the hosts.
     pub(super) fn use_host(&mut self, reason: String) {
+        self.use_host_for(HomeNeed::Other, reason);
+    }
+
+    /// The same with the kind of the reason.
+    pub(super) fn use_host_for(&mut self, need: HomeNeed, reason: String) {
         if !chooses_hosts(self.service) {
-            self.keep_home(reason);
+            self.record.placement.keep_home(need, reason);
         }
     }
 

@@ -5,7 +5,7 @@
 
 use compose::{BindOptions, ImageOptions, Mount, MountType, TmpfsOptions, VolumeOptions};
 use fleet_types::template::NamedVolume;
-use fleet_types::{Placeholders, Volume, labels};
+use fleet_types::{HomeNeed, Placeholders, Volume, labels};
 
 use super::draft::{Draft, Result, object};
 use super::shared_volumes::is_remote;
@@ -30,7 +30,10 @@ impl Draft<'_> {
                 MountType::Volume => self.add_volume(&mount.source)?,
                 MountType::Tmpfs => mount.source.clone(),
                 MountType::Image => {
-                    self.use_host(format!("mounts the image {}", mount.source));
+                    self.use_host_for(
+                        HomeNeed::Mount,
+                        format!("mounts the image {}", mount.source),
+                    );
                     mount.source.clone()
                 }
                 MountType::Npipe | MountType::Cluster => {

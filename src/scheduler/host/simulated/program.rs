@@ -93,7 +93,9 @@ impl Program {
         let sources = self.volumes.iter().chain(&self.paths).enumerate();
         let binds: Vec<_> = sources.map(|(at, source)| format!("{source}:/data{at}:rw")).collect();
         template.request.insert("HostConfig".to_owned(), json!({ "Binds": binds }));
-        definition.service.placement.home = self.paths.first().map(|path| format!("mounts {path}"));
+        if let Some(path) = self.paths.first() {
+            definition.service.placement.keep_home_for_mount(path);
+        }
         definition
     }
 

@@ -1,16 +1,13 @@
-//! Where the copies of a service may run.
+//! Where the copies of a service may run. `planner/fit.rs` applies these rules, and says how to add one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::copy_volumes::VolumePattern;
 use super::host::Resources;
 use super::project::{Service, Volume};
-
-/// How [`Placement::home`] begins for a mounted path. Releases have stored it, so it is a part of the format.
-const MOUNTS: &str = "mounts ";
 
 /// The rules for the hosts of a service. Each reason is a few words for the user, such as "mounts
 /// ./data".
@@ -34,6 +31,9 @@ pub struct Placement {
     pub ports: Vec<Port>,
     /// Why the service must run on the home host.
     pub home: Option<String>,
+    /// What kind of reason that is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home_for: Option<HomeNeed>,
     /// Why each copy stays on the host where it was created, such as an anonymous volume.
     pub stays: Option<String>,
     /// What kind of data that is; `None` if that is not known.
@@ -64,20 +64,64 @@ impl Placement {
         self.stays_for == Some(OwnData::Anonymous) || self.backs_up_anonymous
     }
 
+    /// Keeps the service on the home host. An earlier reason stays.
+    pub fn keep_home(&mut self, need: HomeNeed, why: String) {
+        if self.home.is_none() {
+            self.home = Some(why);
+            self.home_for = Some(need);
+        }
+    }
+
     /// Keeps the service on the home host, because it mounts the path with this name. An earlier reason stays.
     pub fn keep_home_for_mount(&mut self, name: &str) {
-        self.home.get_or_insert_with(|| format!("{MOUNTS}{name}"));
+        let need = if name.starts_with('.') { HomeNeed::ProjectPath } else { HomeNeed::Mount };
+        self.keep_home(need, format!("mounts {name}"));
     }
 
     /// Whether any path keeps the service on the home host.
     pub fn is_home_for_mount(&self) -> bool {
-        self.home.as_ref().is_some_and(|reason| reason.starts_with(MOUNTS))
+        matches!(self.home_for, Some(HomeNeed::ProjectPath | HomeNeed::Mount))
     }
 
     /// Whether a path that is relative to the project's folder keeps the service on the home host.
     pub fn is_home_for_project_path(&self) -> bool {
-        let name = self.home.as_ref().and_then(|reason| reason.strip_prefix(MOUNTS));
-        name.is_some_and(|name| name.starts_with('.'))
+        self.home_for == Some(HomeNeed::ProjectPath)
+    }
+
+    /// Decodes the placement of a service, and adds the [`Self::home_for`] that earlier releases don't store. So their
+    /// record equals today's for the same file, and `up` sees no change after an upgrade.
+    pub(super) fn decode<'de, D: Deserializer<'de>>(stored: D) -> Result<Self, D::Error> {
+        let mut placement = Self::deserialize(stored)?;
+        placement.home_for = match &placement.home {
+            Some(why) => placement.home_for.or_else(|| Some(HomeNeed::of_earlier_release(why))),
+            // A server of an earlier release keeps the unknown field when it removes the reason.
+            None => None,
+        };
+        Ok(placement)
+    }
+}
+
+/// What keeps a service on the home host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HomeNeed {
+    /// It mounts a path that is relative to the project's folder.
+    ProjectPath,
+    /// It mounts an absolute path, or an image.
+    Mount,
+    /// Anything else, such as a device or the host's network. A kind of a later release is read as this one.
+    #[serde(other)]
+    Other,
+}
+
+impl HomeNeed {
+    /// Releases up to 0.6.0 store only the sentence. These are their words, which no longer change.
+    fn of_earlier_release(why: &str) -> Self {
+        match why.strip_prefix("mounts ") {
+            Some(name) if name.starts_with('.') => Self::ProjectPath,
+            Some(_) => Self::Mount,
+            None => Self::Other,
+        }
     }
 }
 
@@ -200,7 +244,24 @@ impl std::fmt::Display for Constraint {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn the_text_of_a_reason_counts_only_without_its_kind() {
+        for (stored, expected) in [
+            (json!({"home": "mounts ../data"}), Some(HomeNeed::ProjectPath)),
+            (json!({"home": "mounts /srv"}), Some(HomeNeed::Mount)),
+            (json!({"home": "uses a GPU"}), Some(HomeNeed::Other)),
+            (json!({"home": "other words", "home_for": "mount"}), Some(HomeNeed::Mount)),
+            (json!({"home": "mounts ./data", "home_for": "later"}), Some(HomeNeed::Other)),
+            (json!({"home": null, "home_for": "mount"}), None),
+        ] {
+            let service: Service = serde_json::from_value(json!({"placement": stored})).unwrap();
+            assert_eq!(service.placement.home_for, expected, "{stored}");
+        }
+    }
 
     #[test]
     fn constraints_compare_with_simple_case_folding() {

@@ -123,6 +123,7 @@ pub struct Service {
     /// The image.
     pub image: Image,
     /// Where the copies may run.
+    #[serde(deserialize_with = "Placement::decode")]
     pub placement: Placement,
     /// How clients reach it.
     pub reach: Reach,

@@ -1,7 +1,7 @@
 //! The rules that keep the behaviour of one host.
 
 use engines::files::Place;
-use fleet_types::{Image, Restart};
+use fleet_types::{HomeNeed, Image, Restart, Service};
 
 use super::folder::{Folder, at_home, on_laptop};
 use crate::translate::project::{Context, Translated};
@@ -173,6 +173,25 @@ fn a_fleet_of_an_earlier_release_refuses_what_it_cannot_get_from_another_machine
         let error = found(&format!("{path}:/c:{access}")).unwrap_err().to_string();
         assert!(error.starts_with(&format!("compose.yaml:3: service a: {path} can't")), "{error}");
         assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn a_record_without_the_kind_of_its_reason_is_the_same_service() {
+    for (keys, need) in [
+        ("volumes: ['./data:/d']", HomeNeed::ProjectPath),
+        (SOCKET, HomeNeed::Mount),
+        ("volumes: [{type: image, source: box, target: /d}]", HomeNeed::Mount),
+        ("network_mode: host", HomeNeed::Other),
+    ] {
+        let translated = Folder::new().translate(keys, "", &at_home()).unwrap();
+        let service = &translated.deployment.services["a"].service;
+        assert_eq!(service.placement.home_for, Some(need), "{keys}");
+
+        let mut stored = serde_json::to_value(service).unwrap();
+        stored["placement"].as_object_mut().unwrap().remove("home_for").unwrap();
+        let earlier: Service = serde_json::from_value(stored).unwrap();
+        assert!(fleet_commands::is_same(Some(&earlier), Some(service)), "{keys}");
     }
 }
 
