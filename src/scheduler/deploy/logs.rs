@@ -10,7 +10,7 @@ use engines::Engines as _;
 use engines::logs::split_log_time;
 use fleet_types::api::{ContainerView, ProjectView};
 use fleet_types::outcome::{Expectation, Obstacle, Outcome};
-use fleet_types::{Health, Project, RolloutStatus, Trouble};
+use fleet_types::{Health, Project, RolloutStatus, Setback, Trouble};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::timeout;
 
@@ -69,11 +69,29 @@ fn stored_lines(view: &ProjectView, obstacles: &[Obstacle]) -> Option<(String, V
     });
     failed.find_map(|service| {
         let setback = view.project.services.get(service)?.setback.as_ref()?;
-        let mut names = view.containers.iter().map(|container| &container.name);
-        let name =
-            names.find(|name| setback.why.split(' ').any(|word| word == *name)).unwrap_or(service);
+        let names = view.containers.iter().map(|container| &container.name);
+        let name = logged_container(setback, names).unwrap_or(service);
         (!setback.last_lines.is_empty()).then(|| (name.clone(), setback.last_lines.clone()))
     })
+}
+
+/// The container whose lines a setback has, if it is still among the `names` of the project's containers.
+fn logged_container<'a>(
+    setback: &Setback,
+    mut names: impl Iterator<Item = &'a String>,
+) -> Option<&'a String> {
+    match &setback.container {
+        Some(container) => names.find(|name| *name == container),
+        None => named_by_earlier_release(&setback.why, names),
+    }
+}
+
+/// A leader of a release up to 0.6.0 names the container only in its sentence.
+fn named_by_earlier_release<'a>(
+    why: &str,
+    mut names: impl Iterator<Item = &'a String>,
+) -> Option<&'a String> {
+    names.find(|name| why.split(' ').any(|word| word == *name))
 }
 
 /// The first containers whose logs may explain the obstacles.
@@ -137,4 +155,20 @@ async fn last_lines(fleet: &Fleet, container: &ContainerView) -> Vec<String> {
         log.map_ok(line).try_collect::<Vec<_>>().await
     };
     timeout(READ_MAX, read).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sentence_of_a_setback_names_the_container_only_for_an_earlier_release() {
+        let names = ["p-web-1", "p-web-2"].map(str::to_owned);
+        let mut setback =
+            Setback { why: "p-web-2 on h1 is unhealthy".to_owned(), ..Setback::default() };
+        assert_eq!(logged_container(&setback, names.iter()), Some(&names[1]));
+
+        setback.container = Some(names[0].clone());
+        assert_eq!(logged_container(&setback, names.iter()), Some(&names[0]));
+    }
 }

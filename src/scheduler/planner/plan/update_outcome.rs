@@ -39,8 +39,10 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
     for (&name, _) in fates.iter().filter(|(_, kept)| kept.is_none()) {
         let Some(service) = services.get(name) else { continue };
         let Some(previous) = service.previous.as_deref() else { continue };
-        let logs = view.copies(name).iter().map(|copy| &copy.report.last_lines);
-        let last_lines = logs.max_by_key(|lines| lines.len()).cloned().unwrap_or_default();
+
+        // The rollback removes the failed containers, so the record keeps the longest of their logs.
+        let logged = view.copies(name).iter().filter(|copy| !copy.report.last_lines.is_empty());
+        let logged = logged.max_by_key(|copy| copy.report.last_lines.len());
         let mut restored = Service {
             goal: service.goal,
             skipped: service.skipped.clone(),
@@ -54,7 +56,8 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
                 revision,
                 why: why.to_string(),
                 has_gone_on: false,
-                last_lines,
+                last_lines: logged.map_or_default(|copy| copy.report.last_lines.clone()),
+                container: logged.map(|copy| copy.name.to_owned()),
                 older_secrets: previous.older_secrets.clone(),
             }),
             older_secrets: BTreeSet::new(),

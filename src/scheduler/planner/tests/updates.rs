@@ -119,6 +119,19 @@ fn the_new_copy_starts_first_unless_something_forbids_it() {
 }
 
 #[test]
+fn a_rollback_keeps_the_last_lines_with_the_name_of_their_container() {
+    let mut fleet = Fleet::with(&plain(1));
+    fleet.begin(&plain(2));
+    fleet.fail("p-web-2");
+    fleet.report("p-web-2").last_lines = vec!["no database".to_owned()];
+    fleet.settle();
+
+    let setback = fleet.web().setback.clone().unwrap();
+    assert_eq!(setback.last_lines, ["no database"]);
+    assert_eq!(setback.container.as_deref(), Some("p-web-2"));
+}
+
+#[test]
 fn a_failed_update_goes_back_and_keeps_the_container_that_still_serves() {
     let mut fleet = Fleet::with(&plain(1));
     let (good, serving) =

@@ -65,6 +65,9 @@ pub struct Setback {
     /// The end of the log of a container that has failed, and that the rollback has removed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<String>,
+    /// The name of that container. Releases up to 0.6.0 don't store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub container: Option<String>,
     /// The secrets to which the rollback has given an older value.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub older_secrets: BTreeSet<String>,
