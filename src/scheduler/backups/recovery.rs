@@ -273,8 +273,12 @@ impl<'a> Recovery<'a> {
     }
 
     /// What becomes of each service and project on this host, or why nothing does.
-    pub fn outcome(&self, to: &Result<Option<Machine>, String>) -> Vec<Recovered> {
-        let (host, failure) = (to.clone().ok().flatten().map(|host| host.name), to.clone().err());
+    pub fn outcome(&self, to: &Result<Option<Machine>, impl std::error::Error>) -> Vec<Recovered> {
+        let (host, failure) = match to {
+            Ok(machine) => (machine.as_ref().map(|machine| machine.name.clone()), None),
+            Err(error) => (None, Some(error.to_string())),
+        };
+
         let mut all = Vec::new();
         for project in
             self.loss.homes.iter().filter(|_| host.is_some() || self.loss.services.is_empty())

@@ -487,7 +487,7 @@ fn validate(state: &State, name: &str, project: &Project) -> Result<(), Refusal>
     {
         return refuse(format!("a project may have {CONTAINERS_A_PROJECT_MAX} containers"));
     }
-    check_claims(state, name, project).or_else(refuse)?;
+    check_claims(state, name, project).or_else(|error| refuse(error.to_string()))?;
     let others = state.projects.iter().filter(|(other, _)| *other != name);
     let mut owners = BTreeMap::new();
     for (of, record) in

@@ -208,7 +208,7 @@ impl Trial {
         // The key may be there already, while the data still moves in.
         let record = changed.or_else(|| state.standbys.get(name).cloned()).unwrap_or_default();
         if !self.has_other_hosts && record.standby.is_none() {
-            standby::best_host(state, name, &record)?;
+            standby::best_host(state, name, &record).map_err(|error| error.to_string())?;
         }
         Ok(record.users.into_keys().collect())
     }

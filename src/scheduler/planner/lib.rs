@@ -46,4 +46,4 @@ pub use feasibility::{check_feasible, may_be_infeasible};
 pub use plan::{
     Plan, Slowdown, User, check_destination, dry_run, find_losses, log_transfer, plan, users,
 };
-pub use reasons::WhyWait;
+pub use reasons::{WhyWait, WorkError};

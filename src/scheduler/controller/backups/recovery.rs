@@ -74,7 +74,7 @@ impl Backups {
                 }
                 Result::Ok(Some(host))
             };
-            let result = Box::pin(result).await.map_err(|error| error.to_string());
+            let result = Box::pin(result).await;
             outcomes.extend(recovery.outcome(&result));
             if let Some(last) = outcomes.last_mut() {
                 last.notes.extend(notes);

@@ -14,7 +14,7 @@ use fleet_types::{Service, Standing, State};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use planner::transfers::{Facts, advance, has_arrived};
-use planner::{Plan, log_transfer, users};
+use planner::{Plan, WorkError, log_transfer, users};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
@@ -47,7 +47,7 @@ struct Attempts {
     running: Option<AbortHandle>,
     failures: u32,
     /// When the last one has ended, and how.
-    last: Option<(Instant, Result<(), String>)>,
+    last: Option<(Instant, Result<(), WorkError>)>,
 }
 
 pub(crate) struct Lead {
@@ -121,8 +121,8 @@ impl Lead {
                                 && (transfer.relocates() || transfer.converts())
                                 && !has_arrived(state, transfer)
                         });
-                    let lost = || Err("the new host doesn't list the volume".to_owned());
-                    facts.results.insert(*id, if is_lost { lost() } else { result.clone() });
+                    let result = if is_lost { Err(WorkError::NotListed) } else { result.clone() };
+                    facts.results.insert(*id, result);
                 }
                 _ => {}
             }
@@ -181,6 +181,8 @@ impl Lead {
             Ok((task, result)) => (task, result.map_err(|error| error.to_string())),
             Err(error) => (error.id(), Err(error.to_string())),
         };
+        let result = result.map_err(WorkError::Failed);
+
         let is_its = |attempts: &Attempts| {
             attempts.running.as_ref().is_some_and(|handle| handle.id() == task)
         };
@@ -189,7 +191,11 @@ impl Lead {
         {
             let last = attempts.last.as_ref().map(|(_, result)| result);
             if let Some(error) = result.as_ref().err().filter(|_| last != Some(&result)) {
-                tracing::warn!(?chore, error, "the work on a volume has failed");
+                tracing::warn!(
+                    ?chore,
+                    error = error.to_string(),
+                    "the work on a volume has failed"
+                );
             }
             attempts.failures = attempts.failures.saturating_add(result.is_err().into());
             (attempts.running, attempts.last) = (None, Some((time::now(), result)));

@@ -39,7 +39,7 @@ fn add_standby(fleet: &mut Fleet, services: &Value, rule: Rule) -> Result<(), St
     let commanded =
         standby::apply(&fleet.state, project, &change, &|id| fleet.blobs.get(id).cloned());
     let record = commanded.map_err(|refusal| refusal.to_string())?.record.unwrap();
-    standby::best_host(&fleet.state, "p", &record)?;
+    standby::best_host(&fleet.state, "p", &record).map_err(|error| error.to_string())?;
     standby::assume_done(&mut fleet.state, "p", record);
     Ok(())
 }

@@ -120,8 +120,14 @@ fn a_host_and_path_has_one_owner() {
     put(&mut state, "project/shop", &project(&[route("a.b", "/x", Tls::Acme)]));
     let claim =
         |name, host, path| check_claims(&state, name, &project(&[route(host, path, Tls::Off)]));
-    assert!(claim("blog", "a.b", "/x").unwrap_err().contains("web of project shop"));
-    assert!(claim("blog", "../a", "").unwrap_err().contains("invalid"));
+    assert_eq!(
+        claim("blog", "a.b", "/x").unwrap_err().to_string(),
+        "a.b/x belongs to service web of project shop; remove it there first, or give web another host or path"
+    );
+    assert_eq!(
+        claim("blog", "../a", "").unwrap_err().to_string(),
+        "web has an invalid x-ingress for \"../a\""
+    );
     assert_eq!([claim("shop", "a.b", "/x"), claim("blog", "a.b", "/x/y")], [Ok(()), Ok(())]);
 }
 

@@ -26,5 +26,5 @@ pub(crate) use peers::{PeerMove, PeersTogether, Separation};
 pub(crate) use placement::{
     Imbalance, NoHostFits, PinReason, Preference, SpreadPeers, Unfit, UnfitHost, WhyHere, WhyLeave,
 };
-pub use transfer::WhyWait;
 pub(crate) use transfer::{Abort, Misfit, TransferEvent, UserMisfit};
+pub use transfer::{WhyWait, WorkError};

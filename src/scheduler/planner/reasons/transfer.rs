@@ -6,6 +6,17 @@ use fleet_types::volumes::{Kind, Step, Transfer};
 
 use super::placement::UnfitHost;
 
+/// Why the copying or replacing of a transfer has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WorkError {
+    /// The work has ended well, but the volume has not appeared in the host's record.
+    #[error("the new host doesn't list the volume")]
+    NotListed,
+    /// This quotes the error of a host, or of the connection to it.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Why a service should not be stopped for a transfer now. The text follows the service's name.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum WhyWait {
@@ -52,7 +63,7 @@ pub(crate) enum Abort<'a> {
     Deployed,
     /// This quotes the error of the copying or replacing.
     #[error("{error}{}", doubt(*.is_replacing))]
-    Failed { error: &'a str, is_replacing: bool },
+    Failed { error: &'a WorkError, is_replacing: bool },
     #[error("{0}")]
     Misfit(Misfit<'a>),
 }

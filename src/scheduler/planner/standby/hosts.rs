@@ -3,6 +3,8 @@
 //! A standby host keeps its role until a candidate has a recent snapshot, so a change of hosts never leaves a project
 //! without its last good standby.
 
+use std::fmt;
+
 use fleet_types::standby::{Machine, Standby, Support, report_with_snapshot};
 use fleet_types::{Constraint, Host, Standing, State};
 
@@ -29,6 +31,27 @@ pub(super) enum Misfit {
     #[error("{0}")]
     Service(String),
 }
+
+/// Why no host can be the standby host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoStandbyHost {
+    /// The first hosts that were considered, each with its reason.
+    misfits: Vec<(String, Misfit)>,
+}
+
+impl fmt::Display for NoStandbyHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.misfits.is_empty() {
+            return f.write_str("the cluster has no other host; \"portolan node add\" adds one");
+        }
+
+        let reasons: Vec<_> =
+            self.misfits.iter().map(|(host, why)| format!("{host}: {why}")).collect();
+        write!(f, "no other host fits ({})", reasons.join("; "))
+    }
+}
+
+impl std::error::Error for NoStandbyHost {}
 
 pub(super) fn support(host: &Host) -> Result<&Support, Misfit> {
     let support = host.standby.as_ref().ok_or(Misfit::OldRelease)?;
@@ -110,7 +133,7 @@ pub(super) fn choose(state: &State, name: &str, record: &mut Standby) {
                 record.released.retain(|released| *released != host);
                 record.candidate = Some(host);
             }
-            Err(why) if record.standby.is_none() => record.misfit = Some(why),
+            Err(why) if record.standby.is_none() => record.misfit = Some(why.to_string()),
             Err(_) => {}
         }
     }
@@ -161,9 +184,10 @@ fn is_candidate_ready(state: &State, name: &str, record: &Standby, candidate: &M
 ///
 /// # Errors
 ///
-/// If there is none. The sentence says why.
-pub fn best_host(state: &State, name: &str, record: &Standby) -> Result<Machine, String> {
-    let (mut fitting, mut reasons) = (Vec::new(), Vec::new());
+/// If there is none.
+pub fn best_host(state: &State, name: &str, record: &Standby) -> Result<Machine, NoStandbyHost> {
+    let mut fitting = Vec::new();
+    let mut misfits = Vec::new();
     for (host, own) in &state.hosts {
         let machine = Machine { name: host.clone(), id: own.id.clone() };
         let has_role = machine == record.active || record.standby.as_ref() == Some(&machine);
@@ -172,18 +196,12 @@ pub fn best_host(state: &State, name: &str, record: &Standby) -> Result<Machine,
         }
         match check(state, name, record, host) {
             Ok(()) => fitting.push(machine),
-            Err(why) if reasons.len() < REASONS_MAX => reasons.push(format!("{host}: {why}")),
+            Err(why) if misfits.len() < REASONS_MAX => misfits.push((host.clone(), why)),
             Err(_) => {}
         }
     }
 
-    match fitting.into_iter().min_by_key(|machine| rank(state, machine)) {
-        Some(machine) => Ok(machine),
-        None if reasons.is_empty() => {
-            Err("the cluster has no other host; \"portolan node add\" adds one".to_owned())
-        }
-        None => Err(format!("no other host fits ({})", reasons.join("; "))),
-    }
+    fitting.into_iter().min_by_key(|machine| rank(state, machine)).ok_or(NoStandbyHost { misfits })
 }
 
 /// The lowest rank wins.

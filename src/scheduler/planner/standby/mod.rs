@@ -19,5 +19,5 @@ mod step;
 mod takeover;
 
 pub use command::{Commanded, apply, assume_done};
-pub use hosts::best_host;
+pub use hosts::{NoStandbyHost, best_host};
 pub use step::{Facts, Step, step, waits_for_time};

@@ -5,6 +5,7 @@ use fleet_types::volumes::{AnonymousVolume, Intent, Kind, Step, VolumeChange};
 use fleet_types::{Instance, Phase, Problem, Summary, Wanted};
 use serde_json::{Value, json};
 
+use crate::WorkError;
 use crate::check::check;
 use crate::plan::plan;
 use crate::snapshots::kept;
@@ -71,7 +72,8 @@ impl Fleet {
 
     /// One step of the leader, in which the copy may end. Returns the step of the transfer.
     fn advance_transfer(&mut self, result: Option<Result<(), String>>) -> Step {
-        let results = result.map(|result| (7, result)).into_iter().collect();
+        let results =
+            result.map(|result| (7, result.map_err(WorkError::Failed))).into_iter().collect();
         if let Some(update) = advance(&self.state, &Facts { results, ..Facts::default() }) {
             self.write(update);
         }

@@ -7,6 +7,7 @@ use fleet_types::volumes::{ConversionPlan, Step, VolumeChange};
 use serde_json::{Value, json};
 
 use super::newest::{deployed, replicating};
+use crate::WorkError;
 use crate::testing::{Fleet, database, places};
 use crate::transfers::{Facts, advance, assume_converted};
 
@@ -33,7 +34,8 @@ pub(super) fn convert(fleet: &mut Fleet, file: &Value, result: Result<(), String
 
     let host = fleet.state.hosts.get_mut(&transfer.to).unwrap();
     host.volumes.extend(transfer.renames.into_values().map(|name| (name, None)));
-    let facts = Facts { results: [(7, result)].into(), ..Facts::default() };
+    let facts =
+        Facts { results: [(7, result.map_err(WorkError::Failed))].into(), ..Facts::default() };
     while let Some(update) = advance(&fleet.state, &facts) {
         fleet.write(update);
     }

@@ -7,6 +7,7 @@ use fleet_types::volumes::{Intent, Kind, Step, Update, VolumeChange};
 use fleet_types::{Phase, Wanted};
 use serde_json::{Value, json};
 
+use crate::WorkError;
 use crate::testing::{Fleet, on};
 use crate::transfers::{Facts, advance, apply};
 
@@ -38,7 +39,10 @@ fn intent(kind: Kind, host: &str) -> Intent {
 }
 
 fn result(result: Result<(), &str>) -> Facts {
-    Facts { results: [(7, result.map_err(str::to_owned))].into(), ..Facts::default() }
+    Facts {
+        results: [(7, result.map_err(|error| WorkError::Failed(error.to_owned())))].into(),
+        ..Facts::default()
+    }
 }
 
 impl Fleet {

@@ -10,7 +10,7 @@ use fleet_types::{Standing, State};
 use super::command::placed;
 use super::conversion::write_end;
 use crate::plan::{check_host, have_stopped, users};
-use crate::reasons::{Abort, Misfit, TransferEvent, UserMisfit};
+use crate::reasons::{Abort, Misfit, TransferEvent, UserMisfit, WorkError};
 
 /// How long a host may be down before its transfer is given up. A new leader may have ended its lease.
 const ABSENCE_MAX: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ pub struct Facts {
     /// Those whose users have not stopped for long.
     pub late: BTreeSet<u64>,
     /// How the copying or replacing of transfers has ended.
-    pub results: BTreeMap<u64, Result<(), String>>,
+    pub results: BTreeMap<u64, Result<(), WorkError>>,
     /// The leftovers that their hosts have renamed, each as its host and its name.
     pub renamed: BTreeSet<(String, String)>,
 }

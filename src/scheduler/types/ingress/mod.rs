@@ -24,7 +24,9 @@ pub use records::{
     LETS_ENCRYPT, NAME, Name, OCCUPIED, Pending, Proof, ROUTES, Records, SETTINGS, Served,
     Settings, USERS, ZONE,
 };
-pub use route::{Route, SEGMENTS_MAX, Tls, check_claims, is_host, is_path, is_site, wildcard_of};
+pub use route::{
+    ClaimError, Route, SEGMENTS_MAX, Tls, check_claims, is_host, is_path, is_site, wildcard_of,
+};
 pub use schedule::{DAY, HOUR, is_crowded};
 pub use view::{IngressChange, IngressView, RecordChange, RecordState, RecordView, RouteView};
 pub use x509::{BundleError, Facts, inspect};

@@ -195,42 +195,68 @@ impl crate::records::Service {
     }
 }
 
+/// Why a project can't have its routes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the sentences explain the variants and their fields")]
+pub enum ClaimError {
+    #[error("the options of all routes may have {ALL_OPTIONS_BYTES_MAX} bytes")]
+    OptionsTooLarge,
+    #[error("{service} has an invalid x-ingress for {host:?}")]
+    Invalid { service: String, host: String },
+    #[error(
+        "the wildcard {host} of {service} needs your own certificate, tls: {{ cert_file, key_file }}, \
+         or its zone: see \"portolan ingress dns add --help\""
+    )]
+    WildcardWithoutZone { service: String, host: String },
+    #[error(
+        "{address} belongs to service {owner} of project {project}; remove it there first, or \
+         give {service} another host or path"
+    )]
+    Taken { service: String, address: String, owner: String, project: String },
+    #[error("a cluster may have {ROUTES_MAX} routes of x-ingress")]
+    TooMany,
+}
+
 /// Checks the routes that a command gives to the project `name`.
 ///
 /// # Errors
 ///
-/// The reason for the user, if a route is invalid or belongs to another service.
-pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), String> {
+/// If a route is invalid or belongs to another service.
+pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), ClaimError> {
     if state.projects.get(name).is_some_and(|old| old.routes().eq(project.routes())) {
         return Ok(());
     }
     let others = state.projects.iter().filter(|(other, _)| *other != name);
     let all = others.clone().map(|(_, record)| record).chain([project]).flat_map(Project::routes);
     if all.map(|(_, route)| route.options.bytes()).sum::<usize>() > ALL_OPTIONS_BYTES_MAX {
-        return Err(format!("the options of all routes may have {ALL_OPTIONS_BYTES_MAX} bytes"));
+        return Err(ClaimError::OptionsTooLarge);
     }
+
     let mut owners = BTreeMap::new();
     for (other, record) in others {
         let routes = record.routes();
         owners.extend(routes.map(|(of, route)| ((&route.host, &route.path), (other.as_str(), of))));
     }
+
     for (service, route) in project.routes() {
         let Route { host, path, .. } = route;
         let needs_zone = host.starts_with('*') && route.tls == Tls::Acme;
         if !route.is_valid() {
-            return Err(format!("{service} has an invalid x-ingress for {host:?}"));
+            return Err(ClaimError::Invalid { service: service.to_owned(), host: host.clone() });
         } else if needs_zone && !has_zone_for_challenge(&state.ingress.zones, host) {
-            return Err(format!(
-                "the wildcard {host} of {service} needs your own certificate, tls: {{ cert_file, key_file }}, \
-                 or its zone: see \"portolan ingress dns add --help\""
-            ));
-        } else if let Some((other, its)) = owners.insert((host, path), (name, service)) {
-            return Err(format!(
-                "{host}{path} belongs to service {its} of project {other}; remove it there first, or \
-                 give {service} another host or path"
-            ));
+            return Err(ClaimError::WildcardWithoutZone {
+                service: service.to_owned(),
+                host: host.clone(),
+            });
+        } else if let Some((project, owner)) = owners.insert((host, path), (name, service)) {
+            return Err(ClaimError::Taken {
+                service: service.to_owned(),
+                address: format!("{host}{path}"),
+                owner: owner.to_owned(),
+                project: project.to_owned(),
+            });
         } else if owners.len() > ROUTES_MAX {
-            return Err(format!("a cluster may have {ROUTES_MAX} routes of x-ingress"));
+            return Err(ClaimError::TooMany);
         }
     }
     Ok(())

@@ -38,7 +38,9 @@ fn a_wildcard_needs_a_zone_for_as_long_as_it_is_deployed() {
     let route = json!({"host": "*.b.a.test", "network": "n", "target": "web.n", "port": 80});
     let project = from_value(json!({"services": {"web": {"routes": [route]}}})).unwrap();
     let mut state = State::default();
-    assert!(check_claims(&state, "shop", &project).unwrap_err().contains("ingress dns add"));
+    assert!(
+        check_claims(&state, "shop", &project).unwrap_err().to_string().contains("ingress dns add")
+    );
 
     state.ingress.zones.insert("a.test".to_owned(), Zone::default());
     assert_eq!(check_claims(&state, "shop", &project), Ok(()));
