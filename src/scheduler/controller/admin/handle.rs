@@ -10,8 +10,7 @@ use base::model::{
 use base::time;
 use client::{Batch, Client, Raw, Record, Stored};
 use fleet_commands::{
-    Changed, Given, apply, assume_brought_home, data_home, is_name, kept_images, move_data_home,
-    rollback_effects, route_changes,
+    Changed, Given, apply, data_home, is_name, kept_images, move_data_home, rollback_effects,
 };
 use fleet_types::api::{
     Accepted, Action, Change, Decision, Deployment, FleetView, HostChange, HostView, Manner,
@@ -23,14 +22,13 @@ use fleet_types::labels::{HOST_INGRESS_ADDRESS, HOST_LOGIN};
 use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
 use fleet_types::standby::Standby;
 use fleet_types::template::Blobs;
-use fleet_types::volumes::ConversionPlan;
 use fleet_types::{HostSettings, Options, Project, Service, State, Summary, keys};
 use futures::future::BoxFuture;
 use overlay::Directory;
 use planner::standby::Commanded;
-use planner::transfers::{add_other_projects, assume_converted, relocation};
-use planner::{check_feasible, dry_run, may_be_infeasible};
+use planner::transfers::{add_other_projects, relocation};
 
+use super::dry_run::foresee;
 use super::error::{AdminError, refuse};
 use super::renewed_networks::Renewed;
 use super::review::Command;
@@ -333,8 +331,8 @@ impl Admin {
             accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
             if is_dry_run {
                 let dns = self.for_ingress().preview_dns(&state, name, &changed.project).await;
-                assume_data_moved(&mut state, (name, change), standby.record, blob);
-                accepted.decisions.extend(foresee(&mut state, name, change, changed.project));
+                let after = (changed.project, standby.record);
+                accepted.decisions.extend(foresee(state, (name, change), after, blob));
                 return Ok(dns.add_to(accepted));
             }
             changed.project.keeps_keys =
@@ -409,45 +407,6 @@ impl Admin {
 
         let blob = |id: &str| changed.blobs.get(id).cloned().or_else(|| stored(id));
         Ok(planner::standby::apply(state, (name, &changed.project), change, &blob)?)
-    }
-
-    /// The dry run of `up --convert` begins with the records that its conversions leave.
-    fn assume_converted(
-        &self,
-        state: &mut State,
-        name: &str,
-        change: &Change,
-        manner: Manner,
-    ) -> Result<Vec<ConversionPlan>> {
-        match change {
-            Change::Up(deployment) if deployment.converts && manner.is_dry_run => {
-                self.require_conversions()?;
-                Ok(assume_converted(state, name, deployment)?)
-            }
-            _ => Ok(Vec::new()),
-        }
-    }
-
-    /// Refuses an update that can't be finished. `after` is the project that the change has made.
-    async fn check_feasible(
-        &self,
-        (state, records): (&State, &BTreeMap<String, Stored<Raw>>),
-        name: &str,
-        change: &Change,
-        after: &Project,
-    ) -> Result<()> {
-        let (Change::Up(deployment), Some(before)) = (change, state.projects.get(name)) else {
-            return Ok(());
-        };
-        if !may_be_infeasible(before, after, deployment) {
-            return Ok(());
-        }
-        // The containers of other projects take room too.
-        let mut whole = self.state().await?;
-        let blob =
-            |id: &str| Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone());
-        assume_brought_home(&mut whole, name, change, blob);
-        Ok(check_feasible(whole, name, after, deployment)?)
     }
 
     async fn create_networks(&self, state: &State, deployment: &Deployment) -> Result<()> {
@@ -701,19 +660,6 @@ fn templates(
     meant.map(|(name, service)| (name.clone(), service.template.clone())).collect()
 }
 
-/// Lets a dry run begin with the data where the command is going to put it.
-fn assume_data_moved(
-    state: &mut State,
-    (name, change): (&str, &Change),
-    standby: Option<Standby>,
-    blob: impl Fn(&str) -> Option<Raw>,
-) {
-    assume_brought_home(state, name, change, blob);
-    if let Some(record) = standby {
-        planner::standby::assume_done(state, name, record);
-    }
-}
-
 /// Whether a command for this project needs a record. The containers of other projects don't matter.
 fn is_for(project: &str, key: &str) -> bool {
     let is_of_containers =
@@ -758,13 +704,4 @@ fn dns_after(state: &State, name: &str, change: &Change, project: &Project) -> V
         .projects
         .insert(name.to_owned(), Project { home: host.clone(), home_id, ..project.clone() });
     dns_changes(&ingress::names(state, None), &ingress::names(&after, None))
-}
-
-/// The decisions that would follow if a change made this `project`.
-fn foresee(state: &mut State, name: &str, change: &Change, project: Project) -> Vec<Decision> {
-    let routes =
-        matches!(change, Change::Up(_)).then(|| route_changes(state.projects.get(name), &project));
-    let revision = project.revision;
-    state.projects.insert(name.to_owned(), project);
-    dry_run(state, name, revision).into_iter().chain(routes.unwrap_or_default()).collect()
 }

@@ -1,7 +1,8 @@
 //! What a server does for an administrator. [`fleet_commands`] turns a command into the project's next
-//! record, `review` says what that changes, and `handle` writes it. `views` answers questions, and `memory` has the
-//! records that outlast `down`.
+//! record, `review` says what that changes, and `handle` writes it. `dry_run` plans it without writing. `views` answers
+//! questions, and `memory` has the records that outlast `down`.
 
+mod dry_run;
 mod error;
 mod handle;
 mod ingress;
