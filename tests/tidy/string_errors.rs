@@ -40,11 +40,7 @@ const RELEASED: &[(&str, &[&str])] = &[
 
 /// What the scheduler's crates still hand to each other as a text. This list may only get shorter.
 const UNTYPED: &[(&str, &[&str])] = &[
-    ("src/scheduler/backups/recovery.rs", &["outcome"]),
     ("src/scheduler/host/standby/state.rs", &["copied"]),
-    ("src/scheduler/planner/standby/hosts.rs", &["best_host"]),
-    ("src/scheduler/planner/transfers/steps.rs", &["results"]),
-    ("src/scheduler/types/ingress/route.rs", &["check_claims"]),
     ("src/scheduler/types/sample.rs", &["Measurement"]),
     ("src/scheduler/types/standby/report.rs", &["copied"]),
 ];
