@@ -1,5 +1,5 @@
 //! Encodes values that are stored on disk or sent between our own processes: a version byte, then
-//! bincode.
+//! bincode. The version is 1, unless the value has a field that is [`Added`] and set.
 //!
 //! Only this file uses bincode, so a change of the format would change only this file. The
 //! application uses this codec too, because two copies of one format would drift apart.
@@ -9,6 +9,9 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+pub use crate::added::Added;
+use crate::added::{FIRST_VERSION, in_version};
 
 /// Maximum memory for decoding one value, in bytes.
 const CODEC_BYTES_MAX: usize = 16 << 20;
@@ -20,9 +23,6 @@ const ANSWER_DECODED_MAX: usize = 1 << 30;
 /// The length above which an entry of the log gets the memory of an answer, in bytes. Earlier releases have no
 /// longer entries, and all releases must agree on whether a shorter one can be decoded.
 const SHORT_ENTRY_BYTES_MAX: usize = 8 << 20;
-
-/// Version of the encoding; the first byte of everything encoded here.
-const VERSION: u8 = 1;
 
 /// Initial capacity of an encoding, in bytes; enough for most values.
 const INITIAL_CAPACITY: usize = 256;
@@ -42,7 +42,7 @@ pub enum CodecError {
     #[error("empty value")]
     Empty,
     /// Another version of this program wrote the bytes.
-    #[error("encoding version {0} is not {VERSION}")]
+    #[error("encoding version {0} is not {FIRST_VERSION}")]
     Version(u8),
     /// The bytes are damaged, cut short, or longer than the limit.
     #[error("malformed value: {0}")]
@@ -70,10 +70,34 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 ///
 /// Like [`encode`].
 pub fn encode_into<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    out.push(VERSION);
+    let start = out.len();
+    let mut version = FIRST_VERSION;
+
+    // Only the encoding shows which added fields are set. Most values have none, and need one round.
+    loop {
+        out.push(version);
+        let needed = write_body(value, version, out);
+        if needed <= version {
+            return;
+        }
+        out.truncate(start);
+        version = needed;
+    }
+}
+
+/// Appends the fields that `version` has. Returns the version that the value needs.
+pub(crate) fn write_body<T: Serialize>(value: &T, version: u8, out: &mut Vec<u8>) -> u8 {
     let config = bincode::config::standard();
-    let written = bincode::serde::encode_into_std_write(value, out, config);
+    let (written, needed) =
+        in_version(version, || bincode::serde::encode_into_std_write(value, out, config));
     assert!(written.is_ok(), "a plain value encodes into memory");
+    needed
+}
+
+/// The version that a reader of these bytes needs, if an [`Added`] field is set in them.
+#[inline]
+pub fn added_version(encoded: &[u8]) -> Option<u32> {
+    encoded.first().filter(|version| **version > FIRST_VERSION).map(|version| u32::from(*version))
 }
 
 /// Like [`encode`], but returns shareable bytes that take no more memory than they need.
@@ -125,13 +149,17 @@ pub fn decode_entry<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecE
 fn decode_within<'a, T: Deserialize<'a>, const LIMIT: usize>(
     bytes: &'a [u8],
 ) -> Result<T, CodecError> {
-    let (version, body) = bytes.split_first().ok_or(CodecError::Empty)?;
-    if *version != VERSION {
-        return Err(CodecError::Version(*version));
-    }
+    let (&version, body) = bytes.split_first().ok_or(CodecError::Empty)?;
     let config = bincode::config::standard().with_limit::<LIMIT>();
-    let (value, read) = bincode::serde::borrow_decode_from_slice(body, config)
-        .map_err(|e| CodecError::Malformed(e.to_string()))?;
+    let (decoded, known) =
+        in_version(version, || bincode::serde::borrow_decode_from_slice(body, config));
+
+    // The bytes have a field of their version. If the type has none that is as new, it has misread them.
+    if !(FIRST_VERSION..=known).contains(&version) {
+        return Err(CodecError::Version(version));
+    }
+
+    let (value, read) = decoded.map_err(|e| CodecError::Malformed(e.to_string()))?;
     match body.len().saturating_sub(read) {
         0 => Ok(value),
         left => Err(CodecError::Trailing(left)),
