@@ -19,7 +19,7 @@ pub(super) const CRATES: &[Crate] = &[
     Crate { folder: "raft", may_use: &["openraft", "support"], layers: &[] },
     Crate {
         folder: "src/base/core",
-        may_use: &["support", "units"],
+        may_use: &["support", "units", "versions"],
         layers: &[
             &["crypto"],
             &[
@@ -49,6 +49,7 @@ pub(super) const CRATES: &[Crate] = &[
         ],
     },
     Crate { folder: "src/base/units", may_use: &[], layers: &[] },
+    Crate { folder: "src/base/versions", may_use: &[], layers: &[] },
     Crate { folder: "src/store/record", may_use: &[], layers: &[] },
     Crate { folder: "src/store/client", may_use: &["base", "record"], layers: &[] },
     Crate {
@@ -122,7 +123,11 @@ pub(super) const CRATES: &[Crate] = &[
     Crate { folder: "src/network/netspec", may_use: &["units"], layers: &[] },
     Crate { folder: "src/network/overlay", may_use: &["base", "client", "netspec"], layers: &[] },
     Crate { folder: "src/scheduler/compose", may_use: &["base", "units"], layers: &[] },
-    Crate { folder: "src/scheduler/types", may_use: &["netspec", "record", "units"], layers: &[] },
+    Crate {
+        folder: "src/scheduler/types",
+        may_use: &["netspec", "record", "units", "versions"],
+        layers: &[],
+    },
     Crate { folder: "src/scheduler/commands", may_use: &["fleet-types", "record"], layers: &[] },
     Crate {
         folder: "src/scheduler/planner",

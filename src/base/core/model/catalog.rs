@@ -1,5 +1,7 @@
 //! The catalog: nodes, the service instances on them, and the checks that decide whether an
 //! instance is healthy.
+//!
+//! These records are stored by position. [`growth`](super::growth) says how to add a field.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -214,8 +216,7 @@ pub struct CheckDefinition {
     pub method: String,
     /// The HTTP headers, each with its values.
     pub header: BTreeMap<String, Vec<String>>,
-    /// The HTTP request's body. A session check keeps the name of its session here, because the fields are the
-    /// stored format.
+    /// The HTTP request's body. For a session check, see [`Check::session_name`].
     pub body: String,
     /// Whether the check accepts any TLS certificate.
     pub tls_skip_verify: bool,
@@ -265,8 +266,22 @@ pub struct Check {
 
 impl Check {
     /// The name of the session that this check follows, if it is a session check.
+    ///
+    /// Releases have stored it in [`CheckDefinition::body`], so it stays there, and only this method and the next two
+    /// know that. Don't copy this for a new value: [`growth`](super::growth) says how to add a field.
     pub fn session_name(&self) -> Option<&str> {
         (self.kind == CheckKind::Session).then_some(self.definition.body.as_str())
+    }
+
+    /// Makes this a session check that follows the sessions with this name.
+    pub fn follow_session(&mut self, name: String) {
+        self.kind = CheckKind::Session;
+        self.definition.body = name;
+    }
+
+    /// The body of its HTTP request. A session check has none.
+    pub fn http_body(&self) -> &str {
+        if self.kind == CheckKind::Session { "" } else { &self.definition.body }
     }
 }
 
@@ -302,4 +317,20 @@ pub struct NodeServices {
     pub node: Arc<Node>,
     /// Its instances.
     pub services: Vec<Arc<Service>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_check_stores_its_name_where_releases_read_it() {
+        let mut check = Check::default();
+        check.definition.body = "ping".to_owned();
+        assert_eq!((check.session_name(), check.http_body()), (None, "ping"));
+
+        check.follow_session("leader".to_owned());
+        assert_eq!((check.session_name(), check.http_body()), (Some("leader"), ""));
+        assert_eq!((check.kind, check.definition.body.as_str()), (CheckKind::Session, "leader"));
+    }
 }

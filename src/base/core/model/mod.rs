@@ -5,6 +5,7 @@
 //! gets [`Unavailable`]. `command.rs` and `query.rs` list everything that the store can do.
 //!
 //! The types are plain data, without I/O, clocks and tokio. The protocols' modules convert them.
+//! **Their fields and variants are a stored format**; [`growth`] says how to add one.
 
 mod answer;
 mod autopilot;
@@ -17,6 +18,7 @@ mod event;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod go_regex;
+pub mod growth;
 mod ids;
 mod kv;
 mod member;

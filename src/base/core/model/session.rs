@@ -1,5 +1,7 @@
 //! Sessions own locks. A session ends when its TTL runs out, when one of its checks is critical, or
 //! when its node is removed.
+//!
+//! These records are stored by position. [`growth`](super::growth) says how to add a field.
 
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +43,25 @@ pub struct SessionSpec {
     pub service_checks: Option<Vec<(String, String)>>,
     /// The deprecated field `Checks`, if the client used it.
     pub checks: Option<Vec<String>>,
+}
+
+impl SessionSpec {
+    /// A session without a name, a lock delay, a TTL and checks. Use it as the base of a struct expression, which then
+    /// still compiles when a field is added.
+    pub fn new(id: SessionId, node: String) -> Self {
+        Self {
+            id,
+            name: String::new(),
+            node,
+            lock_delay_ms: 0,
+            behavior: Behavior::Release,
+            ttl_ms: None,
+            ttl_text: String::new(),
+            node_checks: Vec::new(),
+            service_checks: None,
+            checks: None,
+        }
+    }
 }
 
 /// A session that has not ended.
