@@ -441,6 +441,8 @@ pub struct FleetView {
     pub volumes: BTreeMap<String, String>,
     /// The home host of each project that has had writable paths.
     pub data_homes: BTreeMap<String, crate::DataHome>,
+    /// The version that all servers have, for [`Self::servers_support`]; 0 in the answer of an earlier release.
+    pub server_version: u32,
     /// False in the answer of an earlier release, which would drop the options of routes.
     pub knows_route_options: bool,
     /// Whether all servers and hosts are new enough for `x-per-copy`, `x-primary` and `x-store`.

@@ -173,6 +173,7 @@ impl Admin {
     pub async fn fleet(&self) -> Result<FleetView> {
         let snapshot = self.read(|key| !key.starts_with(keys::STATUS)).await?;
         let mut view = views::fleet(&snapshot.state, &self.name);
+        view.server_version = Feature::supported_version(|feature| self.client.supports(feature));
         view.knows_compose_steps = self.client.supports(Feature::ComposeSteps);
         view.knows_standby = self.client.supports(Feature::Standby);
         view.knows_replication &= self.client.supports(Feature::ReplicatingServices);

@@ -102,6 +102,7 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
     });
     let volumes = state.volumes.iter().map(|(name, record)| (name.clone(), record.host.clone()));
     FleetView {
+        server_version: 0,
         knows_route_options: true,
         knows_compose_steps: false,
         knows_standby: false,

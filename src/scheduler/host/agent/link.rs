@@ -173,6 +173,7 @@ impl HostAgent {
         Host {
             id: self.id.clone(),
             address: self.address.clone(),
+            agent_version: base::model::SERVER_VERSION,
             knows_replication: true,
             knows_forward_auth: true,
             knows_pre_start: true,

@@ -64,6 +64,7 @@ impl Scope {
             foreign_projects: all.foreign_projects,
             problem: all.problem,
             is_away: all.is_away,
+            agent_version: all.agent_version,
             knows_forward_auth: all.knows_forward_auth,
             knows_pre_start: all.knows_pre_start,
             knows_balanced_ports: all.knows_balanced_ports,

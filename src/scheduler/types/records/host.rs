@@ -64,6 +64,8 @@ pub struct Host {
     /// Whether the containers of other hosts can't reach its containers, and the cause is on its side.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
+    /// The version of its agent, for [`Self::supports`]; 0 if that is too old to report it.
+    pub agent_version: u32,
     /// Whether its agent is new enough for `x-per-copy`, `x-primary` and `x-store`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub knows_replication: bool,
