@@ -369,16 +369,11 @@ pub(super) fn entry(key: &str) -> KvEntry {
 
 pub(super) fn session(id: SessionId) -> SessionSpec {
     SessionSpec {
-        id,
         name: "test".to_owned(),
-        node: "a1".to_owned(),
-        lock_delay_ms: 0,
         behavior: Behavior::Delete,
         ttl_ms: Some(600_000),
         ttl_text: "600s".to_owned(),
-        node_checks: Vec::new(),
-        service_checks: None,
-        checks: None,
+        ..SessionSpec::new(id, "a1".to_owned())
     }
 }
 

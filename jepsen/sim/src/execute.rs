@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ::server::replica::Replica;
 use base::model::{
-    Answer as Stored, Behavior, Command, Consistency, Index, KvEntry, KvOp, KvVerb, Query, Read,
-    ReadOptions, Reply, SessionId, SessionSpec, Unavailable, Written,
+    Answer as Stored, Command, Consistency, Index, KvEntry, KvOp, KvVerb, Query, Read, ReadOptions,
+    Reply, SessionId, SessionSpec, Unavailable, Written,
 };
 use bytes::Bytes;
 use portolan_jepsen::history::{Action, Answer, Condition, Level, Outcome, Write};
@@ -126,18 +126,7 @@ async fn append(replica: &Replica, key: &str, element: u64) -> Result<Answer, Un
 
 async fn create_session(replica: &Replica, ttl: u64) -> Result<Answer, Unavailable> {
     let id = SessionId(Uuid::new_v4());
-    let spec = SessionSpec {
-        id,
-        name: String::new(),
-        node: server::name(1),
-        lock_delay_ms: 0,
-        behavior: Behavior::Release,
-        ttl_ms: Some(ttl),
-        ttl_text: String::new(),
-        node_checks: Vec::new(),
-        service_checks: None,
-        checks: None,
-    };
+    let spec = SessionSpec { ttl_ms: Some(ttl), ..SessionSpec::new(id, server::name(1)) };
     let written = replica.write(&Command::SessionCreate(spec)).await?;
     match written.reply {
         Reply::Session(id) => Ok(Answer::SessionCreated { session: id.to_string() }),

@@ -10,6 +10,7 @@ use base::model::{Check, CheckDefinition, CheckKind, CheckStatus, Service, Weigh
 use serde_json::Value;
 
 use super::error::DefinitionError;
+use super::service::common_fields;
 
 /// The format of the catalog records in a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,20 +37,8 @@ pub fn decode_service(value: &Value, format: RecordFormat) -> Result<Service, De
     let mut fields = Fields::plain(value, "structs.NodeService")?;
     let id = fields.string("ID")?;
     let name = fields.string("Service")?;
-    let service = Service {
-        id: if id.is_empty() { name.clone() } else { id },
-        name,
-        tags: fields.strings("Tags")?.unwrap_or_default(),
-        address: fields.string("Address")?,
-        tagged_addresses: super::addresses(fields.take("TaggedAddresses"))?,
-        meta: fields.string_map("Meta")?,
-        port: super::port(fields.integer("Port")?)?,
-        weights: decode_weights(fields.take("Weights"))?,
-        enable_tag_override: fields.boolean("EnableTagOverride")?,
-        kind: fields.string("Kind")?,
-        ..Service::default()
-    };
-    let service = super::with_mesh(service, fields.take("Proxy"), fields.take("Connect"))?;
+    let service = common_fields(&mut fields, id, name, decode_weights)?;
+
     fields.ignore(format.ignored());
     fields.refuse_places(&["Partition", "PeerName"])?;
     fields.ignore(&["SocketPath", "Locality"]);
@@ -74,15 +63,16 @@ pub fn decode_check(value: &Value, node: &str, format: RecordFormat) -> Result<C
     let id = fields.string("CheckID")?;
     let name = fields.string("Name")?;
     let named = fields.string("Node")?;
-    let mut definition = decode_check_definition(&mut fields, format)?;
+    let definition = decode_check_definition(&mut fields, format)?;
     let kind = check_kind(&fields.string("Type")?, &definition);
-    if kind == CheckKind::Session
-        && let Some(value) = fields.take("Definition")
-    {
-        definition.body =
-            Fields::plain(value, "structs.HealthCheckDefinition")?.string("SessionName")?;
-    }
-    let check = Check {
+    let session_name = match fields.take("Definition") {
+        Some(value) if kind == CheckKind::Session => {
+            Some(Fields::plain(value, "structs.HealthCheckDefinition")?.string("SessionName")?)
+        }
+        _ => None,
+    };
+
+    let mut check = Check {
         node: if named.is_empty() { node.to_owned() } else { named },
         id: if id.is_empty() { name.clone() } else { id },
         name,
@@ -96,6 +86,10 @@ pub fn decode_check(value: &Value, node: &str, format: RecordFormat) -> Result<C
         definition,
         ..Check::default()
     };
+    if let Some(name) = session_name {
+        check.follow_session(name);
+    }
+
     fields.ignore(format.ignored());
     fields.refuse_places(&["Partition", "PeerName"])?;
     fields.ignore(&["ExposedPort", "CreateIndex", "ModifyIndex"]);

@@ -37,6 +37,31 @@ pub fn service(value: &Value) -> Result<(Service, Vec<CheckSpec>), DefinitionErr
     let mut fields = Fields::of(value, "structs.ServiceDefinition")?;
     let name = fields.string("Name")?;
     let id = fields.string("ID")?;
+    let service =
+        common_fields(&mut fields, id, name, |value| Ok(weights(value)?.unwrap_or_default()))?;
+
+    let one = fields.take("Check").filter(|check| !check::is_empty(check));
+    let many = fields.list("Checks")?;
+    fields.string("Token")?; // not needed: a host registers with its own rights
+    fields.ignore(&IGNORED);
+    fields.finish()?;
+
+    let service = complete_service(service)?;
+    let mut checks = Vec::new();
+    for value in one.into_iter().chain(many) {
+        checks.push(check::decode(value)?.of_service()?);
+    }
+    Ok((service, checks))
+}
+
+/// Decodes the fields of a service that the agent's format shares with the catalog's. The formats differ in the
+/// field for the name, and in what they do with invalid weights.
+pub(super) fn common_fields(
+    fields: &mut Fields<'_>,
+    id: String,
+    name: String,
+    decode_weights: fn(Option<&Value>) -> Result<Weights, DefinitionError>,
+) -> Result<Service, DefinitionError> {
     let service = Service {
         id: if id.is_empty() { name.clone() } else { id },
         name,
@@ -45,23 +70,12 @@ pub fn service(value: &Value) -> Result<(Service, Vec<CheckSpec>), DefinitionErr
         tagged_addresses: addresses(fields.take("TaggedAddresses"))?,
         meta: fields.string_map("Meta")?,
         port: port(fields.integer("Port")?)?,
-        weights: weights(fields.take("Weights"))?.unwrap_or_default(),
+        weights: decode_weights(fields.take("Weights"))?,
         enable_tag_override: fields.boolean("EnableTagOverride")?,
         kind: fields.string("Kind")?,
         ..Service::default()
     };
-    let service = with_mesh(service, fields.take("Proxy"), fields.take("Connect"))?;
-    let one = fields.take("Check").filter(|check| !check::is_empty(check));
-    let many = fields.list("Checks")?;
-    fields.string("Token")?; // not needed: a host registers with its own rights
-    fields.ignore(&IGNORED);
-    fields.finish()?;
-    let service = complete_service(service)?;
-    let mut checks = Vec::new();
-    for value in one.into_iter().chain(many) {
-        checks.push(check::decode(value)?.of_service()?);
-    }
-    Ok((service, checks))
+    Ok(with_mesh(service, fields.take("Proxy"), fields.take("Connect"))?)
 }
 
 /// Applies the rules to a service, and adds what follows from its fields.

@@ -52,21 +52,14 @@ impl Lease {
     /// If the store refuses it or can't be reached.
     pub async fn create(client: &Client, options: LeaseOptions<'_>) -> Result<Self, LeaseError> {
         let LeaseOptions { purpose, node, ttl } = options;
+        let id =
+            if client.has_identity() { SessionId::new_lease() } else { SessionId(Uuid::new_v4()) };
         let spec = SessionSpec {
-            id: if client.has_identity() {
-                SessionId::new_lease()
-            } else {
-                SessionId(Uuid::new_v4())
-            },
             name: purpose.to_owned(),
-            node: node.to_owned(),
-            lock_delay_ms: 0,
             behavior: Behavior::Delete,
             ttl_ms: u64::try_from(ttl.as_millis()).ok(),
             ttl_text: format!("{}s", ttl.as_secs()),
-            node_checks: Vec::new(),
-            service_checks: None,
-            checks: None,
+            ..SessionSpec::new(id, node.to_owned())
         };
         match client.write(Command::SessionCreate(spec)).await?.reply {
             Reply::Session(id) => Ok(Self { client: client.clone(), id, ttl }),

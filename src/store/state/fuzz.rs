@@ -312,16 +312,12 @@ fn operation(input: &mut Input<'_>) -> TxnOp {
 fn session(one: u8, two: u8) -> SessionSpec {
     let checks = (two & 1 > 0).then(|| vec![format!("c{}", two >> 6)]);
     SessionSpec {
-        id: session_id(one),
-        name: String::new(),
-        node: node_name(one >> 2),
         lock_delay_ms: u64::from(two >> 4) * 5_000,
         behavior: if two & 2 > 0 { Behavior::Delete } else { Behavior::Release },
         ttl_ms: (two & 4 > 0).then_some(10_000),
-        ttl_text: String::new(),
         node_checks: checks.unwrap_or_default(),
         service_checks: (two & 8 > 0).then(|| vec![("c1".to_owned(), String::new())]),
-        checks: None,
+        ..SessionSpec::new(session_id(one), node_name(one >> 2))
     }
 }
 

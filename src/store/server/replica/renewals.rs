@@ -106,23 +106,15 @@ pub(super) fn is_late(session: &Session, now: ClusterTime) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use base::model::{Behavior, Index, SessionSpec};
+    use base::model::{Index, SessionSpec};
     use uuid::Uuid;
 
     use super::*;
 
     fn session(number: u128, ttl_ms: u64) -> Session {
         let spec = SessionSpec {
-            id: SessionId(Uuid::from_u128(number)),
-            name: String::new(),
-            node: "n".to_owned(),
-            lock_delay_ms: 0,
-            behavior: Behavior::Release,
             ttl_ms: Some(ttl_ms),
-            ttl_text: String::new(),
-            node_checks: Vec::new(),
-            service_checks: None,
-            checks: None,
+            ..SessionSpec::new(SessionId(Uuid::from_u128(number)), "n".to_owned())
         };
         Session { spec, sequence: 0, deadline: None, create: Index(1), modify: Index(1) }
     }

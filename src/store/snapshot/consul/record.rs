@@ -50,10 +50,10 @@ pub(super) fn session(value: &Value) -> Result<Option<Session>, String> {
         Ok((fields.string("ID")?, fields.string("Namespace")?))
     });
     let service_checks = service_checks.collect::<Result<Vec<_>, String>>()?;
+    let name = fields.string("Name")?;
+    let node = fields.string("Node")?;
     let spec = SessionSpec {
-        id: SessionId(id),
-        name: fields.string("Name")?,
-        node: fields.string("Node")?,
+        name,
         lock_delay_ms,
         behavior: match fields.string("Behavior")?.as_str() {
             "delete" => Behavior::Delete,
@@ -64,6 +64,7 @@ pub(super) fn session(value: &Value) -> Result<Option<Session>, String> {
         node_checks: fields.strings("NodeChecks")?.unwrap_or_default(),
         service_checks: Some(service_checks).filter(|checks| !checks.is_empty()),
         checks: fields.strings("Checks")?,
+        ..SessionSpec::new(SessionId(id), node)
     };
     let (create, modify) = indexes(value)?;
     Ok(Some(Session { spec, sequence: 0, deadline: None, create, modify }))

@@ -210,9 +210,7 @@ fn operation(line: &Line<'_>) -> Option<TxnOp> {
 
 fn spec(line: &Line<'_>) -> SessionSpec {
     SessionSpec {
-        id: session(line.word(0)),
         name: line.text("name"),
-        node: line.word(1).to_owned(),
         lock_delay_ms: line.option("delay").map_or(0, |delay| delay.parse().expect("a number")),
         behavior: match line.option("behavior") {
             Some("delete") => Behavior::Delete,
@@ -224,7 +222,7 @@ fn spec(line: &Line<'_>) -> SessionSpec {
         service_checks: line.option("service-checks").map(|_| {
             line.list("service-checks").into_iter().map(|id| (id, String::new())).collect()
         }),
-        checks: None,
+        ..SessionSpec::new(session(line.word(0)), line.word(1).to_owned())
     }
 }
 

@@ -121,7 +121,7 @@ impl<'a> DefinitionJson<'a> {
             tls_skip_verify: definition.tls_skip_verify,
             header: non_empty(&definition.header),
             method: &definition.method,
-            body: if check.kind == CheckKind::Session { "" } else { &definition.body },
+            body: check.http_body(),
             tcp: &definition.tcp,
             ttl: duration(definition.ttl_ms),
             session_name: check.session_name(),

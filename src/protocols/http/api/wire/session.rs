@@ -71,16 +71,12 @@ mod tests {
     #[test]
     fn a_session_has_consuls_fields_in_consuls_order() {
         let spec = SessionSpec {
-            id: SessionId(Uuid::from_u128(1)),
             name: "n".into(),
-            node: "refnode".into(),
             lock_delay_ms: 15_000,
-            behavior: Behavior::Release,
             ttl_ms: Some(10_000),
             ttl_text: "10s".into(),
             node_checks: vec!["serfHealth".into()],
-            service_checks: None,
-            checks: None,
+            ..SessionSpec::new(SessionId(Uuid::from_u128(1)), "refnode".into())
         };
         let session =
             Session { spec, sequence: 0, deadline: None, create: Index(4), modify: Index(5) };
