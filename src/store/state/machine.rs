@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::codec;
-use base::model::{COMMANDS, Command, Envelope, Index, Topic, Written};
+use base::model::{COMMANDS, Command, Envelope, Index, SERVER_VERSION, Topic, Written};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
@@ -311,9 +311,14 @@ fn read(payload: &Bytes) -> Result<Envelope<&[u8]>, Fault> {
     let envelope: Envelope<&[u8]> = codec::decode_entry(payload).map_err(|error| {
         Fault::new(format!("log entry of {} bytes is not an envelope: {error}", payload.len()))
     })?;
-    // The number of the variant follows the version of the encoding. A server that skipped such a
-    // command would differ from the others for ever.
-    if envelope.command.get(1).is_some_and(|number| usize::from(*number) >= COMMANDS) {
+
+    // A server that skipped a command of a later version would differ from the others for ever. The
+    // number of the variant follows the version of the encoding.
+    let command = envelope.command;
+    let has_later_field =
+        codec::added_version(command).is_some_and(|version| version > SERVER_VERSION);
+    let is_later_variant = command.get(1).is_some_and(|number| usize::from(*number) >= COMMANDS);
+    if has_later_field || is_later_variant {
         return Err(Fault::new(LATER_VERSION));
     }
     Ok(envelope)

@@ -84,21 +84,37 @@ impl Inner {
 
     /// Refuses an encoded command that this server or another one can't read.
     pub(super) fn admit(&self, command: &[u8]) -> Result<(), Unavailable> {
+        // The first byte tells whether an added field is set, wherever in the command that is.
+        if let Some(version) = codec::added_version(command) {
+            self.require(Feature::of_version(version).ok_or_else(unreadable)?)?;
+        }
+
         let needs = match Command::space_of(command) {
             Some((space, version)) => {
                 self.admit_length(command)?;
-                self.view.spaces().reads(space, version).then_some(Some(space.needs()))
+                if !self.view.spaces().reads(space, version) {
+                    return Err(unreadable());
+                }
+                Some(space.needs())
             }
-            None => codec::decode::<Command>(command).ok().map(|command| self.needs(&command)),
+            None => self.needs(&codec::decode(command).map_err(|_unknown| unreadable())?),
         };
-        let why = match needs {
-            Some(None) => return Ok(()),
-            Some(Some(feature)) if self.supports(feature) => return Ok(()),
-            Some(Some(_)) => "not all servers can read this command yet; upgrade them",
-            None => "the servers run an older version; upgrade them",
-        };
-        Err(Unavailable::NotApplied(why.to_owned()))
+        needs.map_or(Ok(()), |feature| self.require(feature))
     }
+
+    fn require(&self, feature: Feature) -> Result<(), Unavailable> {
+        if self.supports(feature) { Ok(()) } else { Err(not_upgraded()) }
+    }
+}
+
+/// The refusal of a command that this server can't read.
+pub(super) fn unreadable() -> Unavailable {
+    Unavailable::NotApplied("the servers run an older version; upgrade them".to_owned())
+}
+
+/// The refusal of a command that another server can't read.
+pub(super) fn not_upgraded() -> Unavailable {
+    Unavailable::NotApplied("not all servers can read this command yet; upgrade them".to_owned())
 }
 
 /// `peers` are the other servers in Raft. One that gossip does not report is treated as having the

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::codec;
 use base::model::{
     Answer, Backup, Command, Consistency, Feature, Index, Member, Node, Query, RESERVED_PREFIX,
-    ReadOptions, Registration, Unavailable, VERSION_TAG,
+    ReadOptions, Registration, SERVER_VERSION, Space, SpaceOperation, Unavailable, VERSION_TAG,
 };
 use base::space::Replicated as _;
 use client::{
@@ -17,8 +18,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::Replica;
 use super::tests::{Alone, LIMIT};
+use super::{Replica, gate};
 
 /// For how long a test watches that nothing happens.
 const MOMENT: Duration = Duration::from_millis(100);
@@ -330,6 +331,47 @@ async fn an_older_server_does_not_count_as_one_in_a_linked_cluster() {
     let members = fixture.server.replica.inner.members();
     assert_eq!(members.iter().map(|member| member.is_server()).collect::<Vec<_>>(), [true, false]);
     assert!(fixture.client.supports(Feature::Datacenters));
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_command_with_an_added_field_waits_for_all_servers() {
+    /// [`Command`] in a release that has added a field to its first variant.
+    #[derive(Serialize)]
+    enum GrownCommand {
+        Tick {
+            #[serde(with = "codec::Added::<SERVER_VERSION>")]
+            reason: u8,
+        },
+    }
+
+    // With upgraded servers, the command passes the gate for versions. It fails later, because the real `Command`
+    // lacks the field.
+    for (version, refusal) in
+        [(SERVER_VERSION - 1, gate::not_upgraded()), (SERVER_VERSION, gate::unreadable())]
+    {
+        let fixture = Fixture::start(version).await;
+        let inner = &fixture.server.replica.inner;
+
+        let unset = codec::to_bytes(&GrownCommand::Tick { reason: 0 });
+        inner.write_encoded(unset).await.unwrap();
+
+        let set = codec::to_bytes(&GrownCommand::Tick { reason: 1 });
+        assert_eq!(inner.write_encoded(set).await, Err(refusal));
+        fixture.server.end().await;
+    }
+}
+
+/// The gate doesn't decode the command of a keyspace, and this one would stop every server.
+#[tokio::test]
+async fn a_command_in_an_encoding_of_a_later_version_is_refused() {
+    let fixture = Fixture::start(SERVER_VERSION + 1).await;
+    let operation = SpaceOperation::Discard { id: 0 };
+    let mut command = codec::encode(&Command::Space { space: Space::ETCD, version: 1, operation });
+    command[0] = u8::try_from(SERVER_VERSION + 1).unwrap();
+
+    let written = fixture.server.replica.inner.write_encoded(command.into()).await;
+    assert_eq!(written, Err(gate::unreadable()));
     fixture.server.end().await;
 }
 

@@ -351,6 +351,18 @@ fn a_command_of_a_later_version_stops_the_store_and_a_damaged_one_is_refused() {
 }
 
 #[test]
+fn a_command_with_a_field_of_a_later_version_stops_the_store() {
+    let dir = folder();
+    let (mut store, view) = Store::open(dir.path()).unwrap();
+    let command = vec![u8::try_from(base::model::SERVER_VERSION + 1).unwrap(), 0];
+    let unread = base::model::Envelope { at: ClusterTime(5), renewals: Vec::new(), command };
+
+    let fault = store.apply(&[base::codec::to_bytes(&unread)], "p0".into()).unwrap_err();
+    assert!(fault.to_string().contains("upgrade this server"), "{fault}");
+    assert_eq!(view.clock(), ClusterTime(0));
+}
+
+#[test]
 fn an_apply_without_payloads_moves_the_position() {
     let dir = folder();
     let (mut store, view) = Store::open(dir.path()).unwrap();
