@@ -88,6 +88,8 @@ mod log;
 mod machine;
 mod options;
 mod peer;
+#[cfg(test)]
+mod pins;
 mod propose;
 mod read_index;
 mod recover;

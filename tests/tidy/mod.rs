@@ -4,6 +4,7 @@
 
 mod booleans;
 mod crates;
+mod formats;
 mod string_errors;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -150,3 +150,13 @@ impl HistoryFile {
         self.store(|_| ()).map(|()| damage)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use support::pins::Pins;
+
+    #[test]
+    fn encoded_types_keep_their_bytes() {
+        Pins::default().with::<super::History>().check("src/healing/formats.pins");
+    }
+}

@@ -395,3 +395,31 @@ pub(super) fn transfer_request_body(request: &TransferLeaderRequest<Types>) -> T
 pub(super) fn transfer_request(body: &TransferRequestBody) -> TransferLeaderRequest<Types> {
     TransferLeaderRequest::new(types::vote(body.from), body.to, body.last.map(types::log_id))
 }
+
+#[cfg(test)]
+mod tests {
+    use support::pins::Pins;
+
+    use super::*;
+
+    #[test]
+    fn encoded_types_keep_their_bytes() {
+        Pins::default()
+            .with::<Hello>()
+            .with::<AppendHead>()
+            .with::<AppendResponseBody>()
+            .with::<Heartbeat>()
+            .with::<HeartbeatAnswer>()
+            .with::<VoteRequestBody>()
+            .with::<VoteResponseBody>()
+            .with::<Inquiry>()
+            .with::<LogReport>()
+            .with::<HealingRequest>()
+            .with::<Supply>()
+            .with::<TransferRequestBody>()
+            .with::<TransferResponseBody>()
+            .with::<ReadIndex>()
+            .with::<SnapshotHead>()
+            .check("src/peer/formats.pins");
+    }
+}

@@ -30,6 +30,8 @@ mod host;
 mod limits;
 mod line;
 mod messages;
+#[cfg(test)]
+mod pins;
 mod records;
 mod reports;
 mod routes;

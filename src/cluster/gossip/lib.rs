@@ -35,6 +35,8 @@ mod merge;
 mod own_id;
 mod packet;
 mod persist;
+#[cfg(test)]
+mod pins;
 mod refused;
 mod released;
 mod rumors;

@@ -35,6 +35,8 @@ mod failover;
 mod handle;
 mod leadership;
 mod lease;
+#[cfg(test)]
+mod pins;
 mod remote;
 mod renewal;
 mod requests;

@@ -14,6 +14,8 @@ pub mod limits;
 mod nodes;
 mod operation;
 mod path;
+#[cfg(test)]
+mod pins;
 mod roles;
 mod rows;
 #[cfg(test)]

@@ -18,6 +18,8 @@ mod keyspace;
 mod leases;
 mod machine;
 mod operation;
+#[cfg(test)]
+mod pins;
 mod row;
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,8 @@ mod machine;
 mod node;
 mod nodes;
 mod operation;
+#[cfg(test)]
+mod pins;
 mod quota;
 mod reads;
 mod rows;

@@ -20,6 +20,12 @@ const SESSION: u8 = b'e';
 const NODE: u8 = b'n';
 const PARENT: u8 = b'p';
 
+/// The value of a node's row, whose data is a `D`.
+pub(crate) type NodeRow<D> = (Versions, Option<Lifetime>, Vec<Acl>, Option<D>);
+
+/// The value of a parent's row: how many children were created, and the last change among them.
+pub(crate) type ParentRow = (i32, i64);
+
 /// Bytes that are encoded at once. A plain slice would be encoded byte by byte.
 struct Data<'a>(&'a [u8]);
 
@@ -53,7 +59,7 @@ fn content(node: &Node) -> Option<Bytes> {
         .then(|| codec::to_bytes(&(node.versions, &node.lifetime, acl, node.data().map(Data))))
 }
 
-fn counters(node: &Node) -> Option<(i32, i64)> {
+fn counters(node: &Node) -> Option<ParentRow> {
     Some((node.created, node.pzxid)).filter(|counters| *counters != (0, node.versions.czxid))
 }
 
@@ -113,8 +119,7 @@ pub(crate) fn load(tree: &mut Tree, name: &[u8], value: &[u8]) -> Result<(), Dam
             tree.sessions.insert(id.try_into().map_err(damaged)?, decode(value)?);
         }
         [NODE, key @ ..] => {
-            let (versions, lifetime, acl, data): (Versions, Option<Lifetime>, Vec<Acl>, _) =
-                decode(value)?;
+            let (versions, lifetime, acl, data): NodeRow<&[u8]> = decode(value)?;
             let mut node = Node::new(path_in(key)?, data, tree.indexes.acls.share(&acl), versions);
             node.lifetime = lifetime.map(Box::new);
             tree.adopt(node)

@@ -40,6 +40,8 @@ mod links;
 mod machine;
 mod outages;
 mod peers_file;
+#[cfg(test)]
+mod pins;
 mod promises;
 mod quorum;
 mod read;

@@ -11,4 +11,6 @@ mod tests;
 
 pub(crate) use all::Notifier;
 pub use all::Spaces;
+#[cfg(test)]
+pub(crate) use slot::Head;
 pub(crate) use slot::SpaceChange;

@@ -45,7 +45,7 @@ impl SpaceChange {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(crate) struct Head {
     /// The highest version of the operations so far. An older machine may not understand the rows.
     /// It keeps the bit [`Spaces::LARGE`] of any of them.
     version: u8,

@@ -2,6 +2,7 @@
 
 mod durability;
 mod language;
+mod pins;
 mod reserved;
 mod scripts;
 mod show;

@@ -19,6 +19,8 @@ mod transfer;
 pub use operation::{AuthOperation, Change, Identity};
 pub use role::{Permission, Role};
 pub use rows::ROW_PREFIX;
+#[cfg(test)]
+pub(crate) use state::Header;
 pub use state::{Auth, User};
 pub use tokens::{Token, TokenDigest};
 pub use transfer::AuthData;

@@ -26,7 +26,7 @@ pub struct User {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Header {
+pub(crate) struct Header {
     pub enabled: bool,
     pub revision: u64,
     pub logins: u64,

@@ -31,4 +31,6 @@ pub(super) use choice::Standing;
 pub use entries::PeersFileError;
 pub(super) use leftover::rename_leftovers;
 pub(super) use pending::{PeersFile, follow_peers_file};
+#[cfg(test)]
+pub(super) use start::Mark;
 pub(super) use start::read_at_start;

@@ -23,7 +23,7 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 /// Says that the listed servers have compared their logs, and that this one has the newest.
 #[derive(Serialize, Deserialize)]
-struct Mark {
+pub(in crate::replica) struct Mark {
     /// The file for which that holds.
     content: Vec<u8>,
     /// The servers that had a log. The others join like new ones.
