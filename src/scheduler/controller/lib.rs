@@ -30,6 +30,8 @@ pub mod overview;
 mod project_store;
 mod sample_feed;
 #[cfg(test)]
+mod sentences;
+#[cfg(test)]
 mod standby_status_tests;
 mod store;
 mod volumes;

@@ -147,3 +147,34 @@ fn facts(
         ("Environment", Cell::code(variables).note(hidden)),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn container(wanted: &str, is_host_up: bool, report: &Value) -> ContainerView {
+        let instance = json!({"order": 7, "wanted": wanted, "ended": 3, "has_run": true});
+        let all = json!({"name": "web-1", "host": "h1", "is_host_up": is_host_up, "instance": instance, "report": report});
+        serde_json::from_value(all).unwrap()
+    }
+
+    #[test]
+    fn a_container_has_a_notice_only_if_it_fails() {
+        let running = json!({"order": 7, "phase": "running"});
+        let killed = json!({"order": 7, "phase": "restarting", "is_out_of_memory": true});
+        for (wanted, is_host_up, report, expected) in [
+            ("run", true, &running, ""),
+            ("run", true, &json!({"order": 7, "phase": "paused"}), ""),
+            ("run", false, &running, "web-1 waits for its host h1, which is down"),
+            ("stop", false, &running, ""),
+            ("run", true, &json!({"error": "no room"}), "web-1 on h1 can't start: no room"),
+            ("run", true, &killed, "web-1 on h1 keeps restarting: it has run out of memory"),
+            ("keep", false, &json!({}), "web-1 on h1 has exited with code 3"),
+        ] {
+            let notice = trouble(&container(wanted, is_host_up, report));
+            assert_eq!(notice.map_or_default(|notice| notice.text.to_string()), expected);
+        }
+    }
+}

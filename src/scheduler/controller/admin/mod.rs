@@ -24,4 +24,6 @@ pub use readers::LogAccess;
 pub use sender::Sender;
 pub use snapshot::Spared;
 pub(crate) use unreachable::unreachable;
+#[cfg(test)]
+pub(crate) use views::project as project_view;
 pub(crate) use views::{fleet, outline, summary};

@@ -27,7 +27,7 @@ pub(crate) fn outline(state: &State, name: &str, index: u64) -> Option<ProjectVi
     Some(view)
 }
 
-pub(super) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
+pub(crate) fn project(state: &State, name: &str, index: u64) -> Option<ProjectView> {
     let mut view = outline(state, name, index)?;
     view.unreachable = unreachable(state, name, &view.project);
     view.names = ingress::names(state, Some(name));

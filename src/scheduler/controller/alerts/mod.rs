@@ -44,3 +44,5 @@ pub use admin::{AlertChange, AlertsView, WebhookView};
 pub use outage::ALERTS_FILE;
 pub use records::{Alert, Form, Kind, Subject};
 pub use run::Alerter;
+#[cfg(test)]
+pub(crate) use tests::of_services;

@@ -9,3 +9,5 @@ mod mirror;
 mod views;
 
 pub use mirror::Mirror;
+#[cfg(test)]
+pub(crate) use views::{fleet, project};

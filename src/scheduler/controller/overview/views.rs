@@ -70,7 +70,7 @@ fn containers<'a>(
     )
 }
 
-pub(super) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
+pub(crate) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
     let mut overview = FleetOverview::default();
     for (name, project) in &state.projects {
         let (progress, last) = (
@@ -112,7 +112,7 @@ fn finding(problem: &Problem) -> Finding {
     }
 }
 
-pub(super) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
+pub(crate) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
     let mut view = admin::outline(state, &focus.project, 0)?;
     let statuses = state.statuses.get(&focus.project).into_iter().flatten();
     let errors = statuses.filter_map(|(host, status)| Some((host.clone(), status.error.clone()?)));

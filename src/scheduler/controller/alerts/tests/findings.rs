@@ -56,6 +56,14 @@ impl Watch {
     }
 }
 
+/// The kind and the text of each alert about a project.
+pub(crate) fn of_services(state: &State) -> Vec<String> {
+    let mut watch = Watch::default();
+    watch.look(state);
+    let alerts = watch.open.iter().filter(|alert| !alert.subject.project.is_empty());
+    alerts.map(|alert| format!("{}, {}", alert.subject.kind, alert.text)).collect()
+}
+
 fn server(number: usize, is_silent: bool) -> ServerHealth {
     ServerHealth {
         id: String::new(),

@@ -3,3 +3,5 @@
 mod delivery;
 mod findings;
 mod timing;
+
+pub(crate) use findings::of_services;
