@@ -33,7 +33,7 @@ impl Remembered {
             action,
             name,
             host,
-            attributes: vec![("reason", reason)],
+            attributes: vec![("reason", reason.to_string())],
         }
     }
 

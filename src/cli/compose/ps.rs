@@ -91,11 +91,9 @@ impl Ps {
             let mut rows =
                 vec![row(["NAME", "IMAGE", "SERVICE", "HOST", "STATUS", "PORTS", "WHY"])];
             rows.extend(containers.iter().map(|container| as_row(&view, container)));
-            rows.extend(
-                unplaced.map(|(name, why)| {
-                    [name, "", "", "-", "no place", "", why].map(shown).to_vec()
-                }),
-            );
+            rows.extend(unplaced.map(|(name, why)| {
+                [name, "", "", "-", "no place", "", why.as_str()].map(shown).to_vec()
+            }));
             rows.extend(next_runs(&view, &selection).filter(|_| self.status.is_empty()));
             let more = view.progress.unplaced_count.saturating_sub(view.progress.unplaced.len());
             let more = (is_listed && more > 0).then(|| format!("{more} more have no place."));

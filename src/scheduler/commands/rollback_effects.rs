@@ -27,7 +27,12 @@ enum Lack<'a> {
 /// The decisions of the rollback that has made `after` out of `before`. The first one names the version.
 pub fn rollback_effects(name: &str, before: &Project, after: &Project) -> Vec<Decision> {
     let version = after.history.last().map_or(0, |last| last.restores.unwrap_or(last.number));
-    let decision = |action, name, reason| Decision { action, name, host: String::new(), reason };
+    let decision = |action, name, reason: String| Decision {
+        action,
+        name,
+        host: String::new(),
+        reason: reason.into(),
+    };
     let reason = format!("it goes back to version {version}");
     let removed = before
         .services

@@ -19,7 +19,7 @@ pub fn route_changes(before: Option<&Project>, after: &Project) -> Vec<Decision>
         action,
         name: url.clone(),
         host: String::new(),
-        reason: format!("x-ingress of {service}"),
+        reason: format!("x-ingress of {service}").into(),
     });
     decisions.collect()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fleet_types::api::{ContainerView, FleetView, ProjectView};
+use fleet_types::reasons::{Reason, Stuck};
 use fleet_types::standby::{Rule, Standby, SwitchStep};
 use fleet_types::{Goal, Health, Trouble, Wanted};
 use tokio::time::{Instant, sleep};
@@ -189,7 +190,7 @@ impl StandbyMove {
 
     fn step_before_switch(&self, record: &Standby, view: Option<&ProjectView>) -> Step {
         if let Some(why) = view.and_then(|view| why_stuck(record, view)) {
-            return Step::Problem(why.clone());
+            return Step::Problem(why.to_string());
         }
         if record.conversion.is_some() {
             return Step::Waits("the conversion of its data".to_owned());
@@ -208,7 +209,7 @@ impl StandbyMove {
 }
 
 /// Why the leader can't move the services with data.
-fn why_stuck<'a>(record: &Standby, view: &'a ProjectView) -> Option<&'a String> {
+fn why_stuck<'a>(record: &Standby, view: &'a ProjectView) -> Option<&'a Reason<Stuck>> {
     let mut users = view.containers.iter().filter(|own| record.is_user(&own.instance.service));
     let stuck = &view.progress.stuck;
     stuck.get(&view.name).or_else(|| users.find_map(|container| stuck.get(&container.name)))

@@ -145,7 +145,8 @@ mod tests {
     #[test]
     fn the_client_gets_all_obstacles_although_only_a_few_are_stored() {
         let mut view = view(false);
-        view.progress.blocked = (0..8).map(|at| (format!("s{at}"), format!("why {at}"))).collect();
+        view.progress.blocked =
+            (0..8).map(|at| (format!("s{at}"), format!("why {at}").as_str().into())).collect();
         let Step::Done(all, _) = waiter().step(&view, Duration::ZERO) else { panic!("it waits") };
         view.project.conclude_deployment(all.clone());
         assert_ne!(view.project.outcome_of(2), Some(&all));

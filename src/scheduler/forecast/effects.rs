@@ -321,11 +321,15 @@ impl Harmed<'_> {
 
     /// The planner's reason for a copy that isn't replaced.
     fn obstacle<'p>(&self, progress: &'p Progress) -> &'p str {
-        let of_copy = |name| progress.stuck.get(name).or(progress.unplaced.get(name));
-        let of_service =
-            progress.blocked.get(self.service.0).or(progress.waiting.get(self.service.0));
-        let why = self.containers_here().find_map(of_copy).or(of_service);
-        why.map_or("no other host takes its replica", String::as_str)
+        let service = self.service.0;
+        let of_replica = self.containers_here().find_map(|name| {
+            let stuck = progress.stuck.get(name).map(|why| why.as_str());
+            stuck.or_else(|| Some(progress.unplaced.get(name)?.as_str()))
+        });
+        of_replica
+            .or_else(|| Some(progress.blocked.get(service)?.as_str()))
+            .or_else(|| Some(progress.waiting.get(service)?.as_str()))
+            .unwrap_or("no other host takes its replica")
     }
 
     fn remedy_for_pause(&self, before: Copies) -> Option<&'static str> {

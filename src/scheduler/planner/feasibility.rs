@@ -113,6 +113,8 @@ fn well_placed(state: &State, project: &str) -> Vec<(String, Instance)> {
 
 fn why_no_host(progress: &Progress, container: &str) -> Option<String> {
     let stuck = progress.stuck.get(container).filter(|_| progress.held_back.contains(container));
-    let why = stuck.or(progress.unplaced.get(container))?;
+    let why = stuck
+        .map(|why| &why.sentence)
+        .or(progress.unplaced.get(container).map(|why| &why.sentence))?;
     Some(format!("{container} has no place: {why}"))
 }

@@ -36,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Unreachable;
+use crate::reasons::{Sentence, stored};
 use crate::records::{
     Entry, Host, HostSettings, Instance, Network, Progress, Project, Report, Service, Volume,
 };
@@ -290,7 +291,8 @@ pub struct Decision {
     /// Where it happens; empty if that is no single host.
     pub host: String,
     /// Why.
-    pub reason: String,
+    #[serde(flatten, with = "stored::reason")]
+    pub reason: Sentence,
 }
 
 /// What a [`Decision`] does.

@@ -47,6 +47,7 @@ mod primaries;
 mod problem;
 pub mod project_store;
 mod reach_warnings;
+pub mod reasons;
 mod records;
 pub mod redact;
 mod sample;
@@ -70,6 +71,7 @@ pub use placeholders::Placeholders;
 pub use primaries::{primaries, primary_problem};
 pub use problem::{IngressProblem, Problem, date};
 pub use reach_warnings::reach_warnings;
+pub use reasons::Trouble;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
     Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, FormerContainer, Goal,
@@ -85,7 +87,7 @@ pub use sample::{
 };
 pub use socket_proxies::proxy_warnings;
 pub use state::{ByProject, Concerns, Standing, State};
-pub use summary::{PROBLEMS_MAX, Summary, Trouble, refused_routes};
+pub use summary::{PROBLEMS_MAX, Summary, refused_routes};
 pub use usage::{HostFigures, ServiceUse, Usage};
 pub use versions::Feature;
 pub use words::Fate;

@@ -12,6 +12,7 @@ use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use ipnet::IpNet;
 use serde_json::{Map, Value};
 
+use crate::reasons::stored;
 use crate::redact;
 use crate::saved_logs::{LogQuery, SavedLog};
 use crate::secrets::Secrets;
@@ -84,13 +85,14 @@ impl Mask {
     fn part_of_view(&self, part: &mut Value, is_free: bool) {
         match part {
             Value::String(text) if is_structure(text, is_free) => {}
-            Value::String(text) => *text = self.text(&redact::sentence(text)),
+            Value::String(text) => *text = self.text(text),
             Value::Array(items) => {
                 for item in items {
                     self.part_of_view(item, is_free);
                 }
             }
             Value::Object(fields) => {
+                stored::redact_fields(fields);
                 for (name, mut field) in std::mem::take(fields) {
                     match (name.as_str(), &mut field) {
                         ("error", Value::String(error)) => *error = redact::cause(error).to_owned(),
@@ -229,7 +231,7 @@ mod tests {
     fn a_view_loses_errors_and_values_and_keeps_its_names() {
         let mut view = json!({
             "report": {"error": "exec: \"of-dot-env\": permission denied", "last_lines": ["hunt"]},
-            "failure": "db-1 can't start: of-dot-env",
+            "failure": "db-1 was refused: of-dot-env", "failure_details": {"before_error": "db-1 was refused: "},
             "routes": [{"path": "/hook/hunter2", "options": {"server_name": "hunter2", "headers": {"X-Key": "of-dot-env"}}}],
             "upkeep": {"backup": {"test": {"command": ["check", "of-dot-env"]}}},
             "unreachable": {"https://a.b/hunter2": null},

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{ContainerView, HostView, ProjectView};
 use crate::outcome::LastDeployment;
+use crate::reasons::{Sentence, stored};
 use crate::records::{Entry, Resources};
 use crate::sample::{ContainerUse, HostUse};
 use crate::standby::StandbyLine;
@@ -63,7 +64,8 @@ pub struct Tally {
 #[serde(default)]
 pub struct Finding {
     /// The sentence that `status` prints.
-    pub text: String,
+    #[serde(flatten, with = "stored::text")]
+    pub text: Sentence,
     /// The project that it concerns, if any.
     pub project: String,
     /// The container that fails, if any.
@@ -146,7 +148,8 @@ pub struct Row {
     /// Its orders and its report.
     pub container: ContainerView,
     /// Why it can't leave its host, although it should.
-    pub stuck: Option<String>,
+    #[serde(flatten, with = "stored::stuck")]
+    pub stuck: Option<Sentence>,
     /// What it uses, if that is known.
     pub used: Option<ContainerUse>,
 }

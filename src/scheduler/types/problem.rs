@@ -9,9 +9,9 @@ use units::size;
 
 use crate::ingress::{Reach, RecordState, RecordView};
 use crate::limits::LOSS_STEP;
+use crate::reasons::{Explanation, Sentence, Trouble};
 use crate::sample::Disk;
 use crate::standby::{Condition, moment};
-use crate::summary::Trouble;
 use crate::volumes::Kind;
 
 /// Maximum number of vanished hosts that a sentence names.
@@ -36,7 +36,7 @@ pub enum Problem {
     /// No host fits a container.
     Unplaced { project: String, container: String, why: String },
     /// A container breaks a rule of its service, and can't move.
-    Misplaced { project: String, container: String, why: String },
+    Misplaced { project: String, container: String, why: Sentence },
     /// A container waits for its host.
     HostDown { project: String, container: String, host: String },
     /// A container waits for its host, only because the volume of a plugin lacks `x-shared`.
@@ -68,7 +68,7 @@ pub enum Problem {
         is_out_of_memory: bool,
     },
     /// A service waits for a dependency or a new copy that has failed.
-    Blocked { project: String, service: String, why: String },
+    Blocked { project: String, service: String, why: Sentence },
     /// A service with `x-autoscale` lacks measurements.
     Unmeasured { project: String, service: String, why: String },
     /// No copy passes the check of `x-primary`.
@@ -209,6 +209,16 @@ impl Problem {
             Self::HostDown { container, .. }
             | Self::PluginHostDown { container, .. }
             | Self::Container { container, .. } => Some(container),
+            _ => None,
+        }
+    }
+}
+
+impl Explanation for Problem {
+    fn quoted_error(&self) -> Option<&str> {
+        match self {
+            Self::Container { trouble, .. } => trouble.quoted_error(),
+            Self::Misplaced { why, .. } | Self::Blocked { why, .. } => why.quoted_error(),
             _ => None,
         }
     }

@@ -3,11 +3,7 @@
 //! Such an error may quote a command, a path or an option, and so any value of `.env`. No host knows which parts came
 //! from there, and the Engine escapes and shortens them. So nothing is searched and masked: the whole error is
 //! dropped, and only a phrase from a fixed list remains. Records keep the error for administrators.
-
-/// What comes before a host's error in the sentence about a container.
-pub(crate) const CANT_START: &str = "can't start: ";
-/// The same for the run of a job.
-pub const NOT_STARTED: &str = "has not started: ";
+//! A [`Sentence`](crate::reasons::Sentence) remembers where it quotes one.
 
 /// The usual causes, as the Engine, runc and a host write them. The first one that an error has counts.
 const CAUSES: [&str; 25] = [
@@ -42,40 +38,4 @@ const CAUSES: [&str; 25] = [
 pub fn cause(error: &str) -> &'static str {
     let known = CAUSES.into_iter().find(|cause| error.contains(cause));
     known.unwrap_or("an error that may quote secrets")
-}
-
-/// A sentence without the host's error that it quotes. Records store such sentences as text, in which the end of
-/// the error is not marked, so all that follows it is dropped too.
-pub fn sentence(text: &str) -> String {
-    let quotes = [CANT_START, NOT_STARTED].map(|mark| Some(text.find(mark)? + mark.len()));
-    let Some(at) = quotes.into_iter().flatten().min() else { return text.to_owned() };
-    let (own, error) = text.split_at(at);
-    format!("{own}{}; \"portolan status\" on a server has the details", cause(error))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Trouble;
-
-    #[test]
-    fn only_a_known_phrase_of_an_error_remains() {
-        for (error, expected) in [
-            (
-                r#"exec: "db -p hush": executable file not found in $PATH"#,
-                "executable file not found",
-            ),
-            (
-                "post_start exited with 1: hush has not started: permission denied",
-                "post_start exited",
-            ),
-            ("hush can't start: hush", "an error that may quote secrets"),
-        ] {
-            let shown = sentence(&format!("db-1 {}", Trouble::Error(error.to_owned())));
-            assert!(shown.starts_with(&format!("db-1 can't start: {expected};")), "{shown}");
-            assert!(!shown.contains("hush"), "{shown}");
-            assert_eq!(sentence(&shown), shown, "an open alert passes again");
-        }
-        assert_eq!(sentence("db-1 has no place: h1 is full"), "db-1 has no place: h1 is full");
-    }
 }

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::limits::MANY_SILENT_HOSTS;
 use crate::outcome::LastDeployment;
 use crate::problem::Problem;
-use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Restart, Service, Wanted};
+use crate::reasons::Trouble;
+use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Service, Wanted};
 use crate::standby::{self, StandbyLine};
 use crate::state::{Standing, State};
 use crate::usage::Usage;
@@ -42,59 +43,6 @@ pub struct Summary {
     /// What services and hosts use. Only the leader has this, for its metrics.
     #[serde(skip)]
     pub usage: Usage,
-}
-
-/// What is wrong with a container. The names of the variants are a stored format.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error,
-)]
-#[serde(rename_all = "snake_case")]
-pub enum Trouble {
-    /// Its host can't carry out the order.
-    #[error("{mark}{0}", mark = crate::redact::CANT_START)]
-    Error(String),
-    /// It has exited, and should run.
-    #[error("has exited with code {0}")]
-    Exited(i64),
-    /// Its health check fails.
-    #[error("is unhealthy")]
-    Unhealthy,
-    /// It exits again and again.
-    #[error("keeps restarting")]
-    Restarting,
-}
-
-impl Trouble {
-    /// What is wrong with a container on a host that is up.
-    pub fn of(instance: &Instance, report: &Report) -> Option<Self> {
-        if report.order != instance.order && instance.wanted != Wanted::Keep {
-            let is_stale = report.failed_order.is_some_and(|order| order != instance.order);
-            return report
-                .error
-                .clone()
-                .filter(|_| !report.lacks_image && !is_stale)
-                .map(Self::Error);
-        }
-        match (instance.wanted, report.phase) {
-            (Wanted::Keep, phase) if !phase.is_alive() => instance
-                .history
-                .ended
-                .filter(|code| *code != 0 && instance.history.has_run)
-                .map(Self::Exited),
-            (Wanted::Run, Phase::Exited)
-                if report.exit_code != 0 || instance.spec.restart == Restart::Always =>
-            {
-                Some(Self::Exited(report.exit_code))
-            }
-            (Wanted::Run, Phase::Restarting) => Some(Self::Restarting),
-            (Wanted::Run, Phase::Running) => match report.health {
-                Some(Health::Unhealthy) => Some(Self::Unhealthy),
-                Some(Health::Healthy) => None,
-                _ => report.is_crashing.then_some(Self::Restarting),
-            },
-            _ => None,
-        }
-    }
 }
 
 impl Summary {
@@ -364,18 +312,18 @@ fn of_planner(project: &str, progress: &Progress) -> impl Iterator<Item = Proble
     let unplaced = progress.unplaced.iter().map(|(name, why)| Problem::Unplaced {
         project: project.into(),
         container: name.clone(),
-        why: why.clone(),
+        why: why.to_string(),
     });
     let misplaced = progress.stuck.iter().filter(|(name, _)| progress.held_back.contains(*name));
     let misplaced = misplaced.map(|(name, why)| Problem::Misplaced {
         project: project.into(),
         container: name.clone(),
-        why: why.clone(),
+        why: why.sentence.clone(),
     });
     let blocked = progress.blocked.iter().map(|(name, why)| Problem::Blocked {
         project: project.into(),
         service: name.clone(),
-        why: why.clone(),
+        why: why.sentence.clone(),
     });
     let unmeasured = progress.unmeasured.iter().map(|(name, why)| Problem::Unmeasured {
         project: project.into(),

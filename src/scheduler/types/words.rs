@@ -94,12 +94,15 @@ impl ProjectView {
         let waiting = || {
             let what =
                 progress.waiting.get(&instance.service).map(|what| format!("waits for {what}"));
-            what.or_else(|| progress.blocked.get(&instance.service).cloned())
+            what.or_else(|| progress.blocked.get(&instance.service).map(ToString::to_string))
         };
-        let why =
-            container.report.error.clone().or_else(|| progress.stuck.get(&container.name).cloned());
-        let why = why.or_else(|| container.report.hold.clone());
-        why.or_else(waiting).unwrap_or_else(|| instance.history.reason.clone())
+        let why = container
+            .report
+            .error
+            .clone()
+            .or_else(|| progress.stuck.get(&container.name).map(ToString::to_string));
+        let why = why.or_else(|| container.report.hold.as_ref().map(ToString::to_string));
+        why.or_else(waiting).unwrap_or_else(|| instance.history.reason.to_string())
     }
 
     /// The published ports, with a host's address in place of "all addresses": that of the home host for the

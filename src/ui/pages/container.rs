@@ -136,7 +136,10 @@ fn facts(
         .filter(|bytes| *bytes > 0);
     let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
     vec![
-        ("Host", Cell::link(&it.host, named("host", &it.host)).note(&it.instance.history.reason)),
+        (
+            "Host",
+            Cell::link(&it.host, named("host", &it.host)).note(it.instance.history.reason.as_str()),
+        ),
         ("Image", Cell::code(image)),
         ("Started", Cell::new(started.unwrap_or_default())),
         ("Restarts in a row", when(report.restarts > 0, report.restarts.to_string())),

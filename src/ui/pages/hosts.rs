@@ -228,7 +228,7 @@ fn add_containers(
     let rows = listing.rows.iter().map(|row| {
         let mut cells = container::cells(row);
         cells.insert(2, Cell::link(&row.project, named("project", &row.project)));
-        cells.push(Cell::default().note(&row.container.instance.history.reason));
+        cells.push(Cell::default().note(row.container.instance.history.reason.as_str()));
         cells
     });
     let table = Table::new(&["Container", "State", "Project", "CPU", "Memory", "Why here"], rows)

@@ -254,5 +254,5 @@ fn events(fleet: &FleetOverview) -> Body {
 /// Something that the fleet has done by itself.
 pub(super) fn event(Entry { action, name, host, reason, .. }: &Entry) -> Cell {
     let place = if host.is_empty() { String::new() } else { format!(" on {host}") };
-    Cell::new(format!("{} {name}{place}", action.replace('_', " "))).note(reason)
+    Cell::new(format!("{} {name}{place}", action.replace('_', " "))).note(reason.as_str())
 }

@@ -69,7 +69,7 @@ impl Preview {
                     name: name.clone(),
                     host: host.to_owned(),
                     reason: "its definition has changed, so it is created anew without its data"
-                        .to_owned(),
+                        .into(),
                 });
             }
         }
@@ -80,7 +80,7 @@ impl Preview {
             action,
             name: replica.name.clone(),
             host: replica.host.clone(),
-            reason,
+            reason: reason.into(),
         });
     }
 
@@ -122,7 +122,7 @@ mod tests {
             action: *action,
             name: "db".to_owned(),
             host: String::new(),
-            reason: reason.to_owned(),
+            reason: reason.into(),
         });
         all.collect()
     }

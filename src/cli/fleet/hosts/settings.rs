@@ -266,11 +266,11 @@ async fn follow_drain(
             // A container of "run" ends by itself, and is not ordered to run.
             let runs = instance.wanted == Wanted::Run || instance.wanted.is_leaving();
             if is_here && runs {
-                let why = view
+                let why = view.progress.stuck.get(container).map(|why| &why.sentence).or(view
                     .progress
-                    .stuck
-                    .get(container)
-                    .or(view.progress.blocked.get(&instance.service));
+                    .blocked
+                    .get(&instance.service)
+                    .map(|why| &why.sentence));
                 is_moving |= why.is_none() || instance.is_handing_over(report);
                 stuck.extend(
                     report.is_primary().then(|| format!("{container} is still the primary.")),

@@ -469,7 +469,7 @@ impl Admin {
                     accepted.warnings.extend(networks::kept_settings(name, wanted, found));
                 }
                 None if !wanted.is_external => {
-                    let (name, reason) = (network.clone(), "the project needs it".to_owned());
+                    let (name, reason) = (network.clone(), "the project needs it".into());
                     accepted.decisions.push(Decision {
                         action: Action::CreateNetwork,
                         name,

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use fleet_types::Problem;
+use fleet_types::reasons::{Explanation, Sentence};
 use fleet_types::standby::{Failover, moment};
 use units::size;
 
@@ -39,7 +40,7 @@ pub(super) enum Cause<'a> {
     UpdateFailed {
         project: &'a str,
         version: u64,
-        why: &'a str,
+        why: &'a Sentence,
     },
     PrimaryChanged {
         project: &'a str,
@@ -65,8 +66,10 @@ pub(super) enum Cause<'a> {
         wanted: usize,
         why: Box<Self>,
     },
-    /// A record has this text: an open alert, or the progress of a project.
+    /// A record has this text, such as an open alert. It has no secrets.
     Recorded(&'a str),
+    /// The planner's reason why a service can't go on.
+    Blocked(&'a Sentence),
     /// This stands for the alerts of a kind that has too many.
     Others {
         count: usize,
@@ -74,6 +77,17 @@ pub(super) enum Cause<'a> {
     },
     /// A problem that `status` reports with the same sentence.
     Problem(Problem),
+}
+
+impl Explanation for Cause<'_> {
+    fn quoted_error(&self) -> Option<&str> {
+        match self {
+            Self::UpdateFailed { why, .. } | Self::Blocked(why) => why.quoted_error(),
+            Self::TooFewCopies { why, .. } => why.quoted_error(),
+            Self::Problem(problem) => problem.quoted_error(),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Cause<'_> {
@@ -118,6 +132,7 @@ impl fmt::Display for Cause<'_> {
                 write!(f, "{service} of {project} has {working} of {wanted} replicas: {why}")
             }
             Self::Recorded(text) => f.write_str(text),
+            Self::Blocked(why) => why.fmt(f),
             Self::Others { count, kind } => write!(f, "{count} more of the kind {kind}"),
             Self::Problem(problem) => problem.fmt(f),
         }

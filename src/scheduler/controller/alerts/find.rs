@@ -31,6 +31,7 @@ use std::time::Duration;
 use base::model::{DataFindings, FindingKind, MemberStatus, Node, ServerHealth};
 use client::Datacenter;
 use fleet_types::limits::ABSENCE_DELAY;
+use fleet_types::reasons::Explanation as _;
 use fleet_types::{Problem, Standing, State};
 
 use super::cause::Cause;
@@ -102,7 +103,7 @@ impl Search<'_> {
     /// Of two findings for a subject, the first one counts.
     pub(super) fn add(&mut self, subject: Subject, hold: Duration, cause: &Cause<'_>) {
         self.found.entry(subject).or_insert_with(|| Finding {
-            text: one_line(&fleet_types::redact::sentence(&cause.to_string()), TEXT_BYTES_MAX),
+            text: one_line(&cause.sentence().redacted(), TEXT_BYTES_MAX),
             hold,
         });
     }

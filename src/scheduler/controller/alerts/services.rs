@@ -271,12 +271,14 @@ impl Review<'_> {
         let progress = self.state.progress.get(project);
         // The leader's errors say why an image doesn't arrive.
         let lacks_image = copies.clone().any(|copy| copy.report.lacks_image);
-        let blocked = progress.and_then(|progress| {
-            progress.blocked.get(name).or(progress.errors.first().filter(|_| lacks_image))
+        let blocked = progress.and_then(|progress| match progress.blocked.get(name) {
+            Some(why) => Some(Cause::Blocked(why)),
+            None if lacks_image => progress.errors.first().map(|error| Cause::Recorded(error)),
+            None => None,
         });
         let obstacle = copies.filter(|copy| !copy.counts()).find_map(Placed::obstacle);
         let subject = self.subject(Kind::TooFewCopies);
-        match obstacle.or(unplaced).or_else(|| blocked.map(|why| Cause::Recorded(why))) {
+        match obstacle.or(unplaced).or(blocked) {
             Some(why) => {
                 let why = Box::new(why);
                 let cause = Cause::TooFewCopies { project, service: name, working, wanted, why };
@@ -297,7 +299,7 @@ impl Review<'_> {
         };
         let found = progress.unplaced.iter().find(|(name, _)| is_own(name));
         Some(found.map_or(Cause::ServiceUnplaced { service: self.name }, |(name, why)| {
-            let (project, container, why) = (self.project.into(), name.clone(), why.clone());
+            let (project, container, why) = (self.project.into(), name.clone(), why.to_string());
             Cause::Problem(Problem::Unplaced { project, container, why })
         }))
     }

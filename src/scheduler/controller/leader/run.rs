@@ -409,7 +409,7 @@ fn log(plan: &Plan) {
             ?action,
             name,
             host,
-            reason = fleet_types::redact::sentence(reason),
+            reason = reason.redacted(),
             "the scheduler decides"
         );
     }

@@ -9,6 +9,7 @@ use fleet_types::overview::{
     Finding, FleetOverview, Focus, HostLine, HostOverview, Listing, PAGE_ROWS, ProjectLine,
     ProjectOverview, Row, Tally,
 };
+use fleet_types::reasons::Explanation as _;
 use fleet_types::standby::{StandbyLine, lost_writes};
 use fleet_types::{
     ContainerUse, Instance, Phase, Problem, Report, Resources, Standing, State, Trouble, Wanted,
@@ -106,7 +107,7 @@ pub(crate) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
 
 fn finding(problem: &Problem) -> Finding {
     Finding {
-        text: problem.to_string(),
+        text: problem.sentence(),
         project: problem.project().unwrap_or_default().to_owned(),
         container: problem.failing_container().unwrap_or_default().to_owned(),
     }
@@ -164,7 +165,7 @@ fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Foc
             .progress
             .get(placed.project)
             .and_then(|all| all.stuck.get(placed.name))
-            .cloned(),
+            .map(|why| why.sentence.clone()),
         container: ContainerView {
             name: placed.name.clone(),
             host: placed.host.clone(),

@@ -66,7 +66,7 @@ fn readings(state: &State) -> String {
     }
     for (finding, shown) in page.problems.iter().zip(masked(&page).problems) {
         if finding.text != shown.text {
-            lines.push(("reader's page", shown.text.to_string()));
+            lines.push(("reader's page", shown.text.as_str().to_owned()));
         }
     }
 

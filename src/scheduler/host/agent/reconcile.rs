@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::time;
 use client::Client;
+use fleet_types::reasons::{DataHold, Hold, Reason};
 use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wanted};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -20,7 +21,7 @@ use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
 use super::work::{Key, StepInput, Work};
 use crate::runtime::{Container, Containers, Runtime, RuntimeError};
-use crate::standby::{Gates, Hold};
+use crate::standby::Gates;
 
 /// A singleton starts only if the lease has at least this time left.
 pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
@@ -220,11 +221,11 @@ impl<R: Runtime> Reconciler<R> {
     }
 
     /// Why an instance may be neither created nor started.
-    fn hold(&self, project: &str, instance: &Instance) -> Option<Hold> {
+    fn hold(&self, project: &str, instance: &Instance) -> Option<DataHold> {
         let uses_standby = instance.spec.uses_standby;
         match &self.gates {
             Some(gates) => gates.borrow().hold(project, &instance.service, uses_standby),
-            None => uses_standby.then_some(Hold::NotActive),
+            None => uses_standby.then_some(DataHold::NotActive),
         }
     }
 
@@ -457,7 +458,7 @@ impl<R: Runtime> Reconciler<R> {
             && let Some(hold) = self.hold(&key.project, instance)
         {
             // A call that has met the closed data is no failure of the container.
-            return Report { hold: Some(hold.to_string()), error: None, ..report };
+            return Report { hold: Some(Reason::of(Hold::Data(hold))), error: None, ..report };
         }
         if is_free && step != Step::Wait && !(is_start && is_held) {
             let runs_pre_start = own.is_some_and(|container| needs_pre_start(instance, container));

@@ -8,6 +8,7 @@ use base::model::{Consistency, Feature, Index, Query, Unavailable};
 use base::time;
 use client::{Backend, Client, Request, Response};
 use engines::standby::Dataset;
+use fleet_types::reasons::DataHold;
 use fleet_types::{Assignment, Instance, Phase, Restart, Status, Wanted};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -17,7 +18,7 @@ use super::link::{Desired, Observed, Statuses};
 use super::reconcile::{PAUSE_MAX, Reconciler};
 use crate::runtime::{Creation, Runtime as _};
 use crate::simulated::{Engine, Program};
-use crate::standby::{Gates, Hold};
+use crate::standby::Gates;
 
 /// A store that never answers.
 struct Silent;
@@ -204,13 +205,13 @@ fn outcome(statuses: &Statuses) -> (u64, Phase, i64) {
 #[test]
 fn closed_data_holds_its_users_and_a_fence_holds_the_whole_project() {
     let dataset = Dataset { project: "a".to_owned(), id: 1 };
-    let lost = Hold::Lost(["db".to_owned()].into());
+    let lost = DataHold::Lost(["db".to_owned()].into());
     for (gate, of_user, of_other) in [
-        (None, Some(Hold::NotActive), None),
+        (None, Some(DataHold::NotActive), None),
         (Some(Ok(())), None, None),
-        (Some(Err(Hold::Closed)), Some(Hold::Closed), None),
-        (Some(Err(Hold::Fenced)), Some(Hold::Fenced), Some(Hold::Fenced)),
-        (Some(Err(Hold::Lost(["files".to_owned()].into()))), None, None),
+        (Some(Err(DataHold::Closed)), Some(DataHold::Closed), None),
+        (Some(Err(DataHold::Fenced)), Some(DataHold::Fenced), Some(DataHold::Fenced)),
+        (Some(Err(DataHold::Lost(["files".to_owned()].into()))), None, None),
         (Some(Err(lost.clone())), Some(lost), None),
     ] {
         let mut gates = Gates::default();

@@ -36,6 +36,5 @@ mod supervisor;
 mod wire;
 mod worker;
 
-pub(crate) use state::Hold;
 pub use supervisor::Standbys;
 pub(crate) use supervisor::{Gates, Supervisor};

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use engines::standby::Contents;
 use fleet_types::limits::LEASE_TTL;
+use fleet_types::reasons::DataHold;
 use fleet_types::standby::{
     Contact, ConversionStep, Direction, Machine, Part, Rule, SnapshotId, Standby, StandbyReport,
     SwitchStep,
@@ -20,25 +21,6 @@ use super::wire::{Goodbye, Heartbeat};
 
 /// After a restart or a planned move, the standby host has at least this time to confirm a snapshot before it is late.
 const FIRST_SNAPSHOT_MIN: Duration = Duration::from_secs(10);
-
-/// Why containers wait.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Hold {
-    /// This holds all containers of the project, and the others only those with data.
-    #[error(
-        "waits for a quorum: this host has stopped the project, because its standby host may take over"
-    )]
-    Fenced,
-    #[error("waits until this host is the active host of x-standby")]
-    NotActive,
-    #[error("waits until the data of x-standby is ready on this host")]
-    Closed,
-    #[error("waits for the data of x-standby: {0}")]
-    Failing(String),
-    /// This holds only the containers of these services.
-    #[error("waits for data that the snapshot of the failover lacks")]
-    Lost(BTreeSet<String>),
-}
 
 /// What the record wants of this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -366,7 +348,7 @@ impl State {
     }
 
     /// Why containers can't start; `None` if they can.
-    pub(super) fn hold(&self) -> Option<Hold> {
+    pub(super) fn hold(&self) -> Option<DataHold> {
         // The assignment for a new part may come before the record that has it.
         let conversion = self.record.as_ref().and_then(|record| record.conversion.as_ref());
         let gets_parts = conversion.is_some_and(|conversion| {
@@ -374,16 +356,16 @@ impl State {
         });
 
         if self.fenced_at.is_some() {
-            Some(Hold::Fenced)
+            Some(DataHold::Fenced)
         } else if self.role() != Some(Role::Active) {
-            Some(Hold::NotActive)
+            Some(DataHold::NotActive)
         } else if self.is_open() && self.is_current && !gets_parts && !self.is_leaving {
             let services = self.record.as_ref()?.users_of_lost_parts();
-            (!services.is_empty()).then_some(Hold::Lost(services))
+            (!services.is_empty()).then_some(DataHold::Lost(services))
         } else {
             let mut sources = [Source::Data, Source::Note].into_iter();
             let error = sources.find_map(|source| self.problems.text_of(source));
-            Some(error.map_or(Hold::Closed, |error| Hold::Failing(error.to_owned())))
+            Some(error.map_or(DataHold::Closed, |error| DataHold::Failing(error.to_owned())))
         }
     }
 
@@ -594,7 +576,7 @@ mod tests {
         assert!(!state.must_close() && state.note().has_used_grace);
         assert_eq!(state.next_deadline(), Some(now + PATIENCE));
         state.advance(now + PATIENCE, 0);
-        assert_eq!((state.must_close(), state.hold()), (true, Some(Hold::Fenced)));
+        assert_eq!((state.must_close(), state.hold()), (true, Some(DataHold::Fenced)));
         assert!(restarted(true, now).must_close());
     }
 

@@ -13,6 +13,7 @@ use base::time;
 use client::{Client, Raw, Record as _};
 use engines::standby::{Caller, Dataset, Peers, Storage};
 use fleet_types::keys;
+use fleet_types::reasons::DataHold;
 use fleet_types::standby::{Lag, Lags, Machine, Standby};
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -23,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::problems::{Backoff, Seat};
-use super::state::{Hold, State};
+use super::state::State;
 use super::wire::{self, Hello, Refusal, Welcome};
 use super::worker::{Inbox, Worker};
 use crate::store;
@@ -48,11 +49,11 @@ pub struct Standbys {
 
 /// Whether containers may start, for each dataset of which this host is the active host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Gates(BTreeMap<Dataset, Result<(), Hold>>);
+pub(crate) struct Gates(BTreeMap<Dataset, Result<(), DataHold>>);
 
 impl Gates {
     /// Returns whether that is a change.
-    pub(crate) fn set(&mut self, dataset: &Dataset, gate: Option<Result<(), Hold>>) -> bool {
+    pub(crate) fn set(&mut self, dataset: &Dataset, gate: Option<Result<(), DataHold>>) -> bool {
         let old = match gate {
             Some(gate) => self.0.insert(dataset.clone(), gate),
             None => self.0.remove(dataset),
@@ -61,12 +62,17 @@ impl Gates {
     }
 
     /// Why a container of this service has to wait.
-    pub(crate) fn hold(&self, project: &str, service: &str, uses_standby: bool) -> Option<Hold> {
+    pub(crate) fn hold(
+        &self,
+        project: &str,
+        service: &str,
+        uses_standby: bool,
+    ) -> Option<DataHold> {
         let gate = self.0.iter().find(|(dataset, _)| dataset.project == project);
         match gate.map(|(_, gate)| gate) {
-            Some(Err(Hold::Lost(services))) if !services.contains(service) => None,
-            Some(Err(hold)) if uses_standby || *hold == Hold::Fenced => Some(hold.clone()),
-            None if uses_standby => Some(Hold::NotActive),
+            Some(Err(DataHold::Lost(services))) if !services.contains(service) => None,
+            Some(Err(hold)) if uses_standby || *hold == DataHold::Fenced => Some(hold.clone()),
+            None if uses_standby => Some(DataHold::NotActive),
             _ => None,
         }
     }

@@ -10,12 +10,13 @@ use std::time::Duration;
 use base::time;
 use client::Client;
 use engines::standby::{Dataset, Peers, Storage};
+use fleet_types::reasons::DataHold;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::problems::{Backoff, Seat, Source};
 use super::receiver::Incoming;
-use super::state::{Hold, State};
+use super::state::State;
 use super::supervisor::Gates;
 
 /// The longest pause before the storage is asked again.
@@ -208,10 +209,10 @@ impl Worker {
 }
 
 /// `None` on the many hosts that have nothing to do with the project.
-fn gate_of(state: &State) -> Option<Result<(), Hold>> {
+fn gate_of(state: &State) -> Option<Result<(), DataHold>> {
     match state.hold() {
         None => Some(Ok(())),
-        Some(Hold::NotActive) => None,
+        Some(DataHold::NotActive) => None,
         Some(hold) => Some(Err(hold)),
     }
 }

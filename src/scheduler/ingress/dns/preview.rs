@@ -154,7 +154,7 @@ impl Preview {
             if let Data::Address(address) = record.data {
                 let host = hosts.get(&address).cloned().unwrap_or_default();
                 let name = format!("{name} {} {address}", record.data.kind());
-                self.decisions.push(Decision { action, name, host, reason: reason.to_owned() });
+                self.decisions.push(Decision { action, name, host, reason: reason.into() });
             }
         }
 

@@ -150,7 +150,7 @@ fn follow_luggage(view: &PlanningView<'_>, placed: &Placed<'_>, draft: &mut Draf
 fn arrive(placed: &Placed<'_>, transfer: &Transfer, draft: &mut Draft<'_>) {
     let why = Cause::Transfer(transfer);
     let mut moved = Instance { host_id: None, ..placed.instance.clone() };
-    moved.history.reason = why.to_string();
+    moved.history.reason = why.to_string().into();
     moved.history.moved = None;
     moved.history.has_left_home = false;
     moved.history.returns_if_empty = false;

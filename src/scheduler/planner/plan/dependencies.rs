@@ -9,40 +9,40 @@ use super::view::{Placed, PlanningView};
 use crate::reasons::{Awaited, DependencyFailure};
 
 /// Whether the dependencies of a service let it start.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Gate<'a> {
+#[derive(Clone, Debug)]
+pub(super) enum Gate {
     Open,
     /// A dependency is on its way.
-    Waiting(Awaited<'a>),
+    Waiting(Awaited),
     /// A dependency has failed.
-    Blocked(DependencyFailure<'a>),
+    Blocked(DependencyFailure),
 }
 
-impl Gate<'_> {
-    pub(super) fn is_open(self) -> bool {
+impl Gate {
+    pub(super) fn is_open(&self) -> bool {
         matches!(self, Self::Open)
     }
 }
 
 /// The gate that is furthest from being open.
-fn worst<'a>(gates: impl Iterator<Item = Gate<'a>>) -> Gate<'a> {
-    let rank = |gate: &Gate<'_>| match gate {
+fn worst(gates: impl Iterator<Item = Gate>) -> Gate {
+    let rank = |gate: &Gate| match gate {
         Gate::Open => 0,
         Gate::Waiting(_) => 1,
         // Services in a cycle would otherwise keep passing their reasons to each other.
-        Gate::Blocked(DependencyFailure::Blocked(_)) => 2,
+        Gate::Blocked(DependencyFailure::Blocked { .. }) => 2,
         Gate::Blocked(DependencyFailure::HostDown { .. }) => 4,
         Gate::Blocked(_) => 3,
     };
     gates.max_by_key(rank).unwrap_or(Gate::Open)
 }
 
-pub(super) fn gate<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
+pub(super) fn gate<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
     gate_unless(view, service, |_, _, _| false)
 }
 
 /// The gate for what the fleet does by itself. One copy of a dependency that works is enough.
-pub(super) fn gate_of_upkeep<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
+pub(super) fn gate_of_upkeep<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
     gate_unless(view, service, |name, dependency, _| {
         let works = |copy: &Placed<'_>| {
             copy.standing == Standing::Up
@@ -55,7 +55,7 @@ pub(super) fn gate_of_upkeep<'a>(view: &PlanningView<'a>, service: &'a Service) 
 
 /// The gate for containers that only the transfer of a volume has stopped. They wait for a dependency that
 /// is on its way, and not for one that has failed.
-pub(super) fn gate_after_transfer<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate<'a> {
+pub(super) fn gate_after_transfer<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
     gate_unless(view, service, |_, dependency, gate| {
         !dependency.is_attached && matches!(gate, Gate::Blocked(_))
     })
@@ -64,8 +64,8 @@ pub(super) fn gate_after_transfer<'a>(view: &PlanningView<'a>, service: &'a Serv
 fn gate_unless<'a>(
     view: &PlanningView<'a>,
     service: &'a Service,
-    is_excused: impl Fn(&str, &Dependency, &Gate<'_>) -> bool,
-) -> Gate<'a> {
+    is_excused: impl Fn(&str, &Dependency, &Gate) -> bool,
+) -> Gate {
     worst(service.depends_on.iter().filter_map(|(name, dependency)| {
         let is_awaited = dependency.is_attached || !service.skipped.contains(name);
         let other = view.project.services.get(name).filter(|_| is_awaited)?;
@@ -81,16 +81,16 @@ fn of_dependency<'a>(
     name: &'a str,
     service: &Service,
     condition: Condition,
-) -> Gate<'a> {
+) -> Gate {
     if service.goal == Goal::Stopped {
         return Gate::Open;
     }
     let copies = view.copies(name);
-    let waiting = Gate::Waiting(Awaited::Dependency { service: name, condition });
+    let waiting = Gate::Waiting(Awaited::Dependency { service: name.to_owned(), condition });
     let progress = view.state.progress.get(view.name);
     let progress = progress.filter(|progress| progress.revision == view.project.revision);
     if let Some(why) = progress.and_then(|progress| progress.blocked.get(name)) {
-        return Gate::Blocked(DependencyFailure::Blocked(why));
+        return Gate::Blocked(DependencyFailure::Blocked { why: why.sentence.clone() });
     }
     let least = service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min);
     // A service with a primary does its work without the copies of a lost host.
@@ -101,7 +101,7 @@ fn of_dependency<'a>(
         let is_unplaced =
             progress.is_some_and(|progress| progress.unplaced_services.contains(name));
         return if is_unplaced {
-            Gate::Blocked(DependencyFailure::Unplaced { service: name })
+            Gate::Blocked(DependencyFailure::Unplaced { service: name.to_owned() })
         } else {
             waiting
         };
@@ -111,11 +111,12 @@ fn of_dependency<'a>(
         && condition == Condition::Healthy
         && service.goal == Goal::Running
         && !copies.is_empty();
-    let of_role = (needs_primary && !has_primary).then_some(Gate::Waiting(Awaited::Primary(name)));
+    let of_role =
+        (needs_primary && !has_primary).then(|| Gate::Waiting(Awaited::Primary(name.to_owned())));
     let of_copies = copies.iter().filter(counts).map(|placed| {
         if service.goal == Goal::Created {
             let exists = placed.is_order_done() && !placed.report.id.is_empty();
-            return if exists { Gate::Open } else { waiting };
+            return if exists { Gate::Open } else { waiting.clone() };
         }
         let is_current = view.is_current(service, placed.instance);
         let is_started = matches!(placed.instance.wanted, Wanted::Run | Wanted::Keep);
@@ -128,18 +129,18 @@ fn of_dependency<'a>(
         match result {
             Err(failure) => Gate::Blocked(failure),
             _ if placed.standing != Standing::Up && !has_finished => {
-                Gate::Blocked(DependencyFailure::HostDown { container: placed.name })
+                Gate::Blocked(DependencyFailure::HostDown { container: placed.name.to_owned() })
             }
             Ok(true) => Gate::Open,
-            Ok(false) => waiting,
+            Ok(false) => waiting.clone(),
         }
     });
     worst(of_role.into_iter().chain(of_copies))
 }
 
 /// Whether a container that was started meets a condition. An error says why it won't.
-fn meets<'a>(placed: &Placed<'a>, condition: Condition) -> Result<bool, DependencyFailure<'a>> {
-    let container = placed.name;
+fn meets(placed: &Placed<'_>, condition: Condition) -> Result<bool, DependencyFailure> {
+    let container = placed.name.to_owned();
     match (condition, placed.exit_code(), placed.report.health) {
         (Condition::Started, ..) | (Condition::Completed, Some(0), _) => Ok(true),
         (_, Some(code), _) => Err(DependencyFailure::Exited { container, code }),

@@ -1,9 +1,9 @@
 //! A plan, and the changes that make it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 
 use fleet_types::api::{Action, Decision};
+use fleet_types::reasons::{Explanation, Reason, Sentence};
 use fleet_types::{
     Assignment, Entry, Instance, Journal, Placement, Progress, Project, Standing, State,
     VolumeHost, Wanted,
@@ -11,7 +11,7 @@ use fleet_types::{
 
 use super::peers::Peers;
 use super::view::{Placed, mix};
-use crate::reasons::{Awaited, Blocker, Cause, NoPlace, Stuck, WhyHere};
+use crate::reasons::{Awaited, Blocker, Cause, WhyHere, WhyStuck, WhyUnplaced};
 
 /// The next step for one project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -187,12 +187,12 @@ impl<'a> Draft<'a> {
 
     /// Explains an action to the user.
     pub(super) fn decide(&mut self, action: Action, name: &str, host: &str, cause: &Cause<'_>) {
-        self.plan.decisions.push(decision(action, name, host, cause));
+        self.plan.decisions.push(decision(action, name, host, cause.sentence()));
     }
 
     /// Explains why a new container gets its host.
     pub(super) fn decide_creation(&mut self, name: &str, host: &str, why: &WhyHere<'_>) {
-        self.plan.decisions.push(decision(Action::Create, name, host, why));
+        self.plan.decisions.push(decision(Action::Create, name, host, why.to_string().into()));
     }
 
     /// The journal, to change it.
@@ -209,7 +209,7 @@ impl<'a> Draft<'a> {
         (name, host): (&str, &str),
         cause: &Cause<'_>,
     ) {
-        self.log_decision(service, decision(action, name, host, cause));
+        self.log_decision(service, decision(action, name, host, cause.sentence()));
     }
 
     pub(super) fn log_decision(&mut self, service: &str, decision: Decision) {
@@ -231,24 +231,24 @@ impl<'a> Draft<'a> {
     }
 
     /// Records what a service waits for.
-    pub(super) fn wait(&mut self, service: &str, what: Awaited<'_>) {
-        self.plan.progress.waiting.insert(service.to_owned(), what.to_string());
+    pub(super) fn wait(&mut self, service: &str, what: Awaited) {
+        self.plan.progress.waiting.insert(service.to_owned(), Reason::of(what));
     }
 
     /// Records that a service won't get further without help.
-    pub(super) fn block(&mut self, service: &str, why: &Blocker<'_>) {
-        self.plan.progress.blocked.insert(service.to_owned(), why.to_string());
+    pub(super) fn block(&mut self, service: &str, why: Blocker) {
+        self.plan.progress.blocked.insert(service.to_owned(), Reason::of(why));
     }
 
     /// Records that a container can't leave its host.
-    pub(super) fn stuck(&mut self, placed: &Placed<'_>, why: &Stuck<'_>) {
-        self.plan.decisions.push(decision(Action::Stuck, placed.name, placed.host, why));
-        self.plan.progress.stuck.insert(placed.name.to_owned(), why.to_string());
+    pub(super) fn stuck(&mut self, placed: &Placed<'_>, why: &WhyStuck<'_>) {
+        self.plan.decisions.push(decision(Action::Stuck, placed.name, placed.host, why.sentence()));
+        self.plan.progress.stuck.insert(placed.name.to_owned(), why.stored());
     }
 
     /// Records that a container is kept in the place of one that doesn't work. `status` shows that as a problem.
-    pub(super) fn hold_back(&mut self, placed: &Placed<'_>, why: &Stuck<'_>) {
-        self.plan.progress.stuck.insert(placed.name.to_owned(), why.to_string());
+    pub(super) fn hold_back(&mut self, placed: &Placed<'_>, why: &WhyStuck<'_>) {
+        self.plan.progress.stuck.insert(placed.name.to_owned(), why.stored());
         self.plan.progress.held_back.insert(placed.name.to_owned());
     }
 
@@ -257,20 +257,26 @@ impl<'a> Draft<'a> {
         &mut self,
         service: &str,
         names: impl Iterator<Item = &'n str>,
-        why: &NoPlace<'_>,
+        why: &WhyUnplaced<'_>,
     ) {
         const NAMED_MAX: usize = 20;
         self.plan.progress.unplaced_services.insert(service.to_owned());
         for (at, name) in names.enumerate() {
             self.plan.progress.unplaced_count += 1;
             if at < NAMED_MAX {
-                self.plan.decisions.push(decision(Action::Unplaced, name, "", why));
-                self.plan.progress.unplaced.insert(name.to_owned(), why.to_string());
+                let why = why.stored();
+                self.plan.decisions.push(decision(
+                    Action::Unplaced,
+                    name,
+                    "",
+                    why.sentence.clone(),
+                ));
+                self.plan.progress.unplaced.insert(name.to_owned(), why);
             }
         }
     }
 }
 
-fn decision(action: Action, name: &str, host: &str, reason: &impl Display) -> Decision {
-    Decision { action, name: name.to_owned(), host: host.to_owned(), reason: reason.to_string() }
+fn decision(action: Action, name: &str, host: &str, reason: Sentence) -> Decision {
+    Decision { action, name: name.to_owned(), host: host.to_owned(), reason }
 }

@@ -8,7 +8,7 @@ use super::removal::remove;
 use super::service::{Missing, ServicePlanner};
 use super::updater::Updater;
 use super::view::Placed;
-use crate::reasons::{Cause, NoPlace, Stuck, Unfit, WhyHere, WhyLeave};
+use crate::reasons::{Cause, Unfit, WhyHere, WhyLeave, WhyStuck, WhyUnplaced};
 
 impl<'a> ServicePlanner<'_, '_, 'a> {
     /// A container of a global service never moves, and waits for its host.
@@ -35,7 +35,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 remove(view, placed, &Cause::Leaves(WhyLeave::Unfit(host)), self.draft);
             }
             (Err(host), Some(why)) => {
-                self.draft.stuck(placed, &Stuck::GlobalWithData { host, why });
+                self.draft.stuck(placed, &WhyStuck::GlobalWithData { host, why });
                 self.updater.advance(placed, self.draft);
             }
         }
@@ -61,7 +61,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 self.draft.unplaced(
                     name,
                     [&*container.name].into_iter(),
-                    &NoPlace::Global(unfit.of(host)),
+                    &WhyUnplaced::Global(unfit.of(host)),
                 );
                 continue;
             }
@@ -74,7 +74,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             self.draft.unplaced(
                 name,
                 [&*first].into_iter(),
-                &NoPlace::NoHostFits(refusals.into_iter().collect()),
+                &WhyUnplaced::NoHostFits(refusals.into_iter().collect()),
             );
         }
     }

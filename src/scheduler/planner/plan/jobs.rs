@@ -9,6 +9,7 @@
 //! the service was stopped are skipped. A run never starts twice, which is why a job can't have `restart`.
 
 use fleet_types::api::Action;
+use fleet_types::reasons::Explanation as _;
 use fleet_types::{Bookmark, Cron, Goal, JobRun, Phase, Standing, Timetable, Wanted};
 
 use super::dependencies::Gate;
@@ -18,7 +19,7 @@ use super::service::{Missing, ServicePlanner};
 use super::update::mark_ended;
 use super::updater::Updater;
 use super::view::{Placed, PlanningView};
-use crate::reasons::{Awaited, Blocker, Cause, Missed, SkippedRun, Stuck, WhyHere};
+use crate::reasons::{Awaited, Blocker, Cause, Missed, SkippedRun, WhyHere, WhyStuck};
 
 /// How late a run may begin.
 const LATENESS_MAX: u64 = 3600;
@@ -48,7 +49,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 (mark.cron, mark.stall) = (None, None);
             }
             Ok(table) => self.keep_time((cron, &table), &mut mark, open.first().copied()),
-            Err(error) => self.draft.block(name, &Blocker::Schedule(error)),
+            Err(error) => self.draft.block(name, Blocker::Schedule(error.to_string())),
         }
         if stored != Some(&mark) {
             self.draft.journal().schedules.insert(name.to_owned(), mark);
@@ -96,13 +97,13 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 mark_ended(next, code);
                 next.history.has_run = !is_stopped;
                 if code == VANISHED {
-                    next.history.reason = why.to_string();
+                    next.history.reason = why.sentence();
                 }
             });
         }
         self.draft.plan.waits_for_time |= placed.standing != Standing::Up;
         if view.state.is_drained(placed.host) {
-            self.draft.stuck(placed, &Stuck::JobRun);
+            self.draft.stuck(placed, &WhyStuck::JobRun);
         }
         let is_hopeless =
             report.error.is_some() && view.is_outdated(instance) || now >= run.at + LATENESS_MAX;
@@ -129,7 +130,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
         let why = placed.report.error.as_deref().map_or(Cause::NotStarted, Cause::CantStart);
         self.draft.edit_and_order(placed, |next| {
             next.wanted = Wanted::Stop;
-            next.history.reason = why.to_string();
+            next.history.reason = why.sentence();
         });
     }
 
@@ -192,7 +193,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     /// Returns whether the run has a host.
     fn begin(&mut self, mark: &mut Bookmark, time: &str) -> bool {
         let Updater { view, name, service, .. } = self.updater;
-        let awaited = match self.updater.gate {
+        let awaited = match self.updater.gate.clone() {
             Gate::Open => None,
             Gate::Waiting(what) => Some(what),
             Gate::Blocked(failure) => Some(Awaited::FailedDependency(failure)),
@@ -233,7 +234,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             let run = JobRun { at: view.state.now, has_begun: false };
             (instance.run, instance.spec.is_singleton, instance.rollout.check) =
                 (Some(run), true, None);
-            instance.history.reason = WhyHere::JobRun(time.to_owned()).to_string();
+            instance.history.reason = WhyHere::JobRun(time.to_owned()).to_string().into();
         }
         self.draft.log(Action::Run, name, (&container.name, &host), &Cause::Due(time.to_owned()));
         (mark.number, mark.stall) = (number, None);

@@ -254,7 +254,7 @@ impl<'v, 'a> Election<'v, 'a> {
             && !is_coming
             && let Some(volume) = self.service.volumes_of_copy(number).next()
         {
-            draft.block(self.name, &Blocker::Superseded { volume });
+            draft.block(self.name, Blocker::Superseded { volume });
         }
     }
 }

@@ -12,18 +12,18 @@ use super::view::{Placed, PlanningView};
 use crate::reasons::{Awaited, DependencyFailure};
 
 /// How far the steps of a service are.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum PreStart<'a> {
+#[derive(Clone, Debug)]
+pub(super) enum PreStart {
     /// There are none, or they have run.
     Done,
     /// The next copy that starts gets them.
     Due,
     /// A copy has them, and the others wait at this gate.
-    UnderWay(Gate<'a>),
+    UnderWay(Gate),
 }
 
-impl<'a> PreStart<'a> {
-    pub(super) fn of(view: &PlanningView<'a>, name: &str, service: &Service) -> Self {
+impl PreStart {
+    pub(super) fn of(view: &PlanningView<'_>, name: &str, service: &Service) -> Self {
         if !service.has_pre_start || service.goal != Goal::Running || service.is_restoring {
             return Self::Done;
         }
@@ -40,7 +40,7 @@ impl<'a> PreStart<'a> {
         if let Some(copy) = copies.clone().find(has_steps) {
             let has_failed = copy.report.failed_order == Some(copy.instance.order);
             return Self::UnderWay(if has_failed {
-                Gate::Blocked(DependencyFailure::PreStart { container: copy.name })
+                Gate::Blocked(DependencyFailure::PreStart { container: copy.name.to_owned() })
             } else {
                 Gate::Waiting(Awaited::PreStart)
             });
@@ -75,7 +75,7 @@ impl Updater<'_, '_> {
             return false;
         }
         self.gate = Gate::Waiting(Awaited::PreStart);
-        self.pre_start = PreStart::UnderWay(self.gate);
+        self.pre_start = PreStart::UnderWay(self.gate.clone());
         true
     }
 }

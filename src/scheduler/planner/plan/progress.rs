@@ -7,19 +7,19 @@ use super::view::{Placed, PlanningView};
 use crate::reasons::Failure;
 
 /// How far the update, move or restart of a service's copies is.
-pub(super) struct RolloutProgress<'a> {
+pub(super) struct RolloutProgress {
     /// How many more working copies may be taken out of service.
     pub turns: usize,
     /// How many more copies get their replacements created ahead of time.
     pub preparations: usize,
     /// Why a copy that has changed doesn't work. The others stay as they are then.
-    pub failure: Option<Failure<'a>>,
+    pub failure: Option<Failure>,
     /// Whether all copies on hosts that are up have the new version, and have passed or failed their checks.
     pub are_all_checked: bool,
 }
 
-impl<'a> RolloutProgress<'a> {
-    pub(super) fn of(view: &PlanningView<'a>, name: &str, service: &Service) -> Self {
+impl RolloutProgress {
+    pub(super) fn of(view: &PlanningView<'_>, name: &str, service: &Service) -> Self {
         let copies = || view.copies(name).iter().filter(|copy| copy.standing == Standing::Up);
         let coming_up = || copies().filter(|copy| is_coming_up(view, copy));
         let fatal = fatal_failure(view, name, service);
@@ -60,13 +60,14 @@ impl<'a> RolloutProgress<'a> {
 }
 
 /// The copies whose data is on hosts that are not up. No other host can run them, and the rest may need each other.
-fn copies_away<'a>(view: &PlanningView<'a>, service: &Service) -> Vec<Failure<'a>> {
+fn copies_away(view: &PlanningView<'_>, service: &Service) -> Vec<Failure> {
     let state = view.state;
     let numbers = 1..=if service.has_copy_volumes() { service.replicas } else { 0 };
     let away = numbers.filter_map(|number| {
         let mut volumes = service.volumes_of_copy(number);
         let (volume, record) = volumes.find_map(|volume| state.volumes.get_key_value(&volume))?;
-        (!record.is_up(state)).then_some(Failure::HostDown { host: &record.host, volume })
+        (!record.is_up(state))
+            .then(|| Failure::HostDown { host: record.host.clone(), volume: volume.clone() })
     });
     away.collect()
 }
@@ -84,30 +85,30 @@ fn is_checked(copy: &Placed<'_>) -> bool {
     matches!(copy.rollout_status(), None | Some(RolloutStatus::Passed | RolloutStatus::Failed(_)))
 }
 
-fn why_not_working<'a>(copy: &Placed<'a>) -> Option<Failure<'a>> {
+fn why_not_working(copy: &Placed<'_>) -> Option<Failure> {
     if copy.rollout_status().is_some() {
         return copy.failure();
     }
     let trouble = Trouble::of(copy.instance, copy.report)?;
-    Some(Failure::Unchecked { container: copy.name, trouble })
+    Some(Failure::Unchecked { container: copy.name.to_owned(), trouble })
 }
 
 /// The failure that pauses an update or rolls it back, if there is one.
-pub(super) fn fatal_failure<'a>(
-    view: &PlanningView<'a>,
+pub(super) fn fatal_failure(
+    view: &PlanningView<'_>,
     name: &str,
     service: &Service,
-) -> Option<Failure<'a>> {
+) -> Option<Failure> {
     let goes_on = service.policy().on_failure == OnFailure::Continue;
     failure_over_limit(view, name, service).filter(|_| !goes_on)
 }
 
 /// If more copies have failed in an update than its policy tolerates: the failure of the first one.
-pub(super) fn failure_over_limit<'a>(
-    view: &PlanningView<'a>,
+pub(super) fn failure_over_limit(
+    view: &PlanningView<'_>,
     name: &str,
     service: &Service,
-) -> Option<Failure<'a>> {
+) -> Option<Failure> {
     let copies = view.copies(name);
     let tolerated = copies.len() * service.policy().failures_a_million as usize / 1_000_000;
     let mut failed = copies

@@ -10,7 +10,7 @@ use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
 use super::roles::{hand_over, has_heir, stops_later};
 use super::view::{Placed, PlanningView};
-use crate::reasons::{Cause, Failure, Stuck};
+use crate::reasons::{Cause, Failure, WhyStuck};
 
 /// Orders the removal of a container.
 pub(super) fn remove(
@@ -59,7 +59,7 @@ pub(super) fn finish_removals<'a>(
             draft.mark_busy();
         } else {
             draft.plan.waits_for_time |= placed.instance.spec.is_singleton;
-            draft.stuck(placed, &Stuck::RemovalWaitsFor(placed.host));
+            draft.stuck(placed, &WhyStuck::RemovalWaitsFor(placed.host));
         }
     }
     gone
@@ -101,7 +101,7 @@ pub(super) fn finish_retirements<'a>(
             remove(view, placed, &why, draft);
             services.insert(name);
         } else if let Some(why) = successor.and_then(why_not_ready) {
-            draft.hold_back(placed, &Stuck::SuccessorFailed(why));
+            draft.hold_back(placed, &WhyStuck::SuccessorFailed(why));
         }
     }
     services
@@ -118,13 +118,15 @@ pub(super) fn is_retirement_held_up<'a>(view: &PlanningView<'a>, placed: &Placed
         })
 }
 
-pub(super) fn why_not_ready<'a>(successor: &Placed<'a>) -> Option<Failure<'a>> {
+pub(super) fn why_not_ready(successor: &Placed<'_>) -> Option<Failure> {
+    if let Some(failure) = successor.failure() {
+        return Some(failure);
+    }
+
     let Placed { name, host, instance, report, .. } = *successor;
-    let error =
-        || Trouble::of(instance, report).filter(|trouble| matches!(trouble, Trouble::Error(_)));
-    successor
-        .failure()
-        .or_else(|| Some(Failure::Order { container: name, host, trouble: error()? }))
+    let trouble =
+        Trouble::of(instance, report).filter(|trouble| matches!(trouble, Trouble::Error(_)))?;
+    Some(Failure::Order { container: name.to_owned(), host: host.to_owned(), trouble })
 }
 
 /// Removes the containers that the project no longer has.
@@ -163,7 +165,7 @@ fn may_go(view: &PlanningView<'_>, copy: &Placed<'_>, draft: &mut Draft<'_>) -> 
         return true;
     };
     if copy.report.is_primary() && copy.standing == Standing::Up && !has_heir(view, copy) {
-        draft.hold_back(copy, &Stuck::LastThatWorks);
+        draft.hold_back(copy, &WhyStuck::LastThatWorks);
         return false;
     }
     hand_over(view, service, copy, draft)
@@ -193,7 +195,7 @@ fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> O
         draft.mark_busy();
         draft.plan.progress.busy_services.insert(name.to_owned());
     } else {
-        draft.hold_back(first, &Stuck::LastThatWorks);
+        draft.hold_back(first, &WhyStuck::LastThatWorks);
     }
     Some(first.name)
 }
@@ -238,8 +240,8 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         if state.standing(host) == Standing::Up {
             draft.mark_busy();
         } else {
-            let why = || Stuck::DeletionWaitsFor(host).to_string();
-            draft.plan.progress.stuck.extend(names.iter().map(|name| (name.clone(), why())));
+            let why = WhyStuck::DeletionWaitsFor(host).stored();
+            draft.plan.progress.stuck.extend(names.iter().map(|name| (name.clone(), why.clone())));
         }
     }
     if !is_done {

@@ -38,7 +38,7 @@ impl<'a> Updater<'_, 'a> {
         let name = self.service.container(self.view.name, self.name, old.instance.number);
         let is_renamed = name != old.name;
         if is_renamed && self.view.has_container(&name) {
-            return draft.block(self.name, &Blocker::NameTaken(&name));
+            return draft.block(self.name, Blocker::NameTaken(name));
         }
         let starts_first = wanted == Wanted::Run && !is_renamed && self.may_run_beside(old);
         if !self.take_turn(old, draft) {
@@ -80,7 +80,7 @@ impl<'a> Updater<'_, 'a> {
 
     fn replacement(&self, old: &Placed<'_>, draft: &mut Draft<'_>) -> Instance {
         let Instance { number, options, rollout, history, .. } = old.instance;
-        let mut new = self.new_instance(*number, history.reason.clone(), draft);
+        let mut new = self.new_instance(*number, history.reason.to_string(), draft);
         new.options.former_name.clone_from(&options.former_name);
         new.luggage.clone_from(&old.instance.luggage);
         new.history.moved = history.moved;

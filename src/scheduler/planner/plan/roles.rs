@@ -113,7 +113,10 @@ pub(super) fn hand_over(
             && copy.instance.rollout.handover.as_ref().is_some_and(is_recent)
         {
             let Some(error) = &result.error else { return true };
-            draft.block(name, &Blocker::Handover { container: copy.name, error });
+            draft.block(
+                name,
+                Blocker::Handover { container: copy.name.to_owned(), error: error.clone() },
+            );
             return false;
         }
         let asked = Handover {
@@ -125,7 +128,7 @@ pub(super) fn hand_over(
         draft.edit_and_store(copy, |next| next.rollout.handover = Some(asked));
         draft.log(Action::HandOver, name, (copy.name, copy.host), &Cause::HandsOver);
     }
-    draft.wait(name, Awaited::Handover(copy.name));
+    draft.wait(name, Awaited::Handover(copy.name.to_owned()));
     draft.mark_busy();
     draft.plan.progress.busy_services.insert(name.clone());
     false
@@ -153,14 +156,14 @@ fn vacancy<'a>(
 }
 
 /// A replica fails a wrong test just as it fails the right one. So only a takeover proves the new version.
-pub(super) fn failed_takeover<'a>(
-    view: &PlanningView<'a>,
+pub(super) fn failed_takeover(
+    view: &PlanningView<'_>,
     name: &str,
     service: &Service,
-) -> Option<Failure<'a>> {
+) -> Option<Failure> {
     view.copies(name).iter().find_map(|copy| {
         let since = vacancy(view, service, copy)?.vacant_since?;
-        (view.state.now >= since + VACANCY_MAX).then_some(Failure::NoTakeover(copy.name))
+        (view.state.now >= since + VACANCY_MAX).then(|| Failure::NoTakeover(copy.name.to_owned()))
     })
 }
 
@@ -182,7 +185,7 @@ pub(super) fn awaits_takeover(
         draft.edit_and_store(copy, |next| next.rollout.handover = Some(noted));
     }
     draft.wake_at(since + VACANCY_MAX);
-    draft.wait(&copy.instance.service, Awaited::Primary(&copy.instance.service));
+    draft.wait(&copy.instance.service, Awaited::Primary(copy.instance.service.clone()));
     draft.mark_busy();
     true
 }

@@ -24,8 +24,8 @@ use super::updater::Updater;
 use super::view::{Placed, PlanningView};
 use super::volumes::{hold_copies, make_way};
 use crate::reasons::{
-    Awaited, Blocker, Cause, Immovable, NoHostFits, NoPlace, PinReason, Stuck, Unfit, WhyHere,
-    WhyLeave,
+    Awaited, Blocker, Cause, Immovable, NoHostFits, PinReason, Unfit, WhyHere, WhyLeave, WhyStuck,
+    WhyUnplaced,
 };
 
 /// A container that needs a host.
@@ -67,7 +67,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         };
         let is_attached = service.depends_on.values().any(|dependency| dependency.is_attached);
         let pre_start = PreStart::of(view, name, service);
-        let gate = match (gate(view, service), pre_start) {
+        let gate = match (gate(view, service), pre_start.clone()) {
             (Gate::Waiting(_), _) if draft.skips_waits && !is_attached => Gate::Open,
             (Gate::Open, PreStart::UnderWay(gate)) | (gate, _) => gate,
         };
@@ -132,13 +132,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
         roles::follow(view, (name, service), self.draft);
         self.rebalance(round);
-        match self.updater.gate {
+        match self.updater.gate.clone() {
             Gate::Waiting(what) if self.updater.waits_at_gate => {
                 self.draft.mark_busy();
                 self.draft.wait(name, what);
             }
             Gate::Blocked(why) if self.updater.waits_at_gate => {
-                self.draft.block(name, &Blocker::Dependency(why));
+                self.draft.block(name, Blocker::Dependency(why));
             }
             _ => {}
         }
@@ -204,7 +204,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
         if let Some(obstacle) = obstacle {
             let has_lost_data = matches!(obstacle, Immovable::LostData { .. });
-            self.draft.stuck(placed, &Stuck::of(why, obstacle));
+            self.draft.stuck(placed, &WhyStuck::of(why, obstacle));
             let is_with_its_data = self
                 .pins
                 .of(instance.number)
@@ -221,7 +221,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 self.updater.advance(placed, self.draft);
             } else if !view.is_current(service, instance) {
                 // Otherwise its dependents would wait for ever.
-                self.draft.block(self.updater.name, &Blocker::HeldBack(placed.name));
+                self.draft.block(self.updater.name, Blocker::HeldBack(placed.name.to_owned()));
             }
         } else if is_abandoned {
             self.draft.decide(Action::Remove, placed.name, placed.host, &Cause::Leaves(why));
@@ -238,7 +238,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let Updater { view, name, service, .. } = self.updater;
         let Some(volume) = old_volume(view, service, number, host) else { return false };
         self.draft.mark_busy();
-        self.draft.wait(name, Awaited::OldData { host, volume });
+        self.draft
+            .wait(name, Awaited::OldData { host: host.to_owned(), volume: volume.to_owned() });
         true
     }
 
@@ -435,18 +436,18 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                         self.loads.of(host).add(name, service);
                         Ok((host, reason))
                     }
-                    Err(unfit) => Err(NoPlace::OnlyHostUnfit(reason, unfit.of(host))),
+                    Err(unfit) => Err(WhyUnplaced::OnlyHostUnfit(reason, unfit.of(host))),
                 }
             } else if let Some(pin) = self.pins.of(container.number) {
-                Err(NoPlace::Pinned(pin.reason.clone()))
+                Err(WhyUnplaced::Pinned(pin.reason.clone()))
             } else if self.pins.is_all_data_away(view) {
-                Err(NoPlace::DataAway)
+                Err(WhyUnplaced::DataAway)
             } else {
                 let seed = self.draft.random();
                 let chooser = chooser.get_or_insert_with(|| {
                     Chooser::new(view, (name, service), self.loads, seed, self.pins)
                 });
-                chooser.take(self.loads).ok_or_else(|| NoPlace::NoHostFits(chooser.why_none()))
+                chooser.take(self.loads).ok_or_else(|| WhyUnplaced::NoHostFits(chooser.why_none()))
             };
             match found {
                 Ok((host, _)) if self.awaits_old_data(container.number, host) => {}

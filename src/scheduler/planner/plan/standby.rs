@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use fleet_types::api::Action;
+use fleet_types::reasons::{Reason, Stuck};
 use fleet_types::standby::{Condition, ConversionStep, Standby, condition};
 use fleet_types::{Goal, Service, Standing, State, Wanted};
 
@@ -46,7 +47,7 @@ pub(super) fn hold(view: &PlanningView<'_>, name: &str, draft: &mut Draft<'_>) -
         }
         Awaited::StandbyConversion
     } else if is_opening(view, record) {
-        Awaited::StandbyData(&record.active.name)
+        Awaited::StandbyData(record.active.name.clone())
     } else {
         return false;
     };
@@ -117,7 +118,7 @@ pub(super) fn explain(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     if is_converting || purges {
         if !is_up || record.has_conversion_failed {
             let why = condition(state, view.name).map_or_default(|own| own.to_string());
-            progress.stuck.insert(view.name.to_owned(), format!("its standby {why}"));
+            progress.stuck.insert(view.name.to_owned(), stuck(format!("its standby {why}")));
         } else {
             progress.is_busy = true;
         }
@@ -136,7 +137,9 @@ pub(super) fn explain(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
 fn explain_move(view: &PlanningView<'_>, record: &Standby, draft: &mut Draft<'_>) {
     let delay = delay_of_move(view.state, view.name, record);
     let is_stuck = matches!(delay, Some(Delay::Blocked(_) | Delay::AllDrained(_)));
-    let why = delay.map_or_else(|| Awaited::StandbyMove.to_string(), |delay| delay.to_string());
+    let awaited =
+        delay.map_or(Awaited::StandbyMove, |delay| Awaited::StandbyDelay(delay.to_string()));
+    let why = stuck(awaited.to_string());
     let plan = &mut draft.plan;
 
     // Without a drain no container is stuck, and the command would never learn why it waits.
@@ -161,10 +164,17 @@ fn explain_move(view: &PlanningView<'_>, record: &Standby, draft: &mut Draft<'_>
             }
         }
         if !is_stuck {
-            plan.progress.waiting.entry(name.clone()).or_insert_with(|| why.clone());
+            plan.progress
+                .waiting
+                .entry(name.clone())
+                .or_insert_with(|| Reason::of(awaited.clone()));
         }
     }
     plan.progress.is_busy |= !is_stuck;
+}
+
+fn stuck(why: String) -> Reason<Stuck> {
+    Reason { sentence: why.into(), kind: Some(Stuck::Standby) }
 }
 
 fn view_of<'a>(state: &'a State, project: &str) -> Option<PlanningView<'a>> {

@@ -49,7 +49,7 @@ pub(super) fn waiting_copies(
 
     if let Some(vanished) = data.vanished.filter(|vanished| !others_run(vanished)) {
         let volume = service.volumes_of_copy(vanished).next().unwrap_or_default();
-        draft.block(name, &Blocker::NewestIsGone { volume });
+        draft.block(name, Blocker::NewestIsGone { volume });
         return waiting;
     }
 
@@ -68,7 +68,7 @@ pub(super) fn waiting_copies(
             draft.mark_busy();
             draft.wait(name, Awaited::FilledCopy);
         } else {
-            draft.block(name, &Blocker::OnlyEmpty { volume });
+            draft.block(name, Blocker::OnlyEmpty { volume });
         }
     }
     waiting
@@ -113,7 +113,7 @@ fn awaits_newest(
         None
     };
     if let Some(why) = blocker {
-        draft.block(name, &why);
+        draft.block(name, why);
         return true;
     }
 

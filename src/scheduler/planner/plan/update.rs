@@ -244,7 +244,7 @@ impl<'a> Updater<'_, 'a> {
             // The check was for a move or a restart, so the copy may still recover. Until then its predecessor
             // has to keep running, which the user must learn.
             if copy.instance.rollout.predecessor.is_some() {
-                draft.block(self.name, &Blocker::Failed(failure));
+                draft.block(self.name, Blocker::Failed(failure));
             }
         } else {
             // The check is still under way.
@@ -261,7 +261,7 @@ impl<'a> Updater<'_, 'a> {
             } else {
                 Blocker::UpdatePaused(failure)
             };
-            return draft.block(self.name, &blocker);
+            return draft.block(self.name, blocker);
         }
 
         // The policy tolerates this failure, so the host may remove the old container that it has kept running.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
 use fleet_types::deployed_secrets::OlderSecrets;
+use fleet_types::reasons::{Explanation as _, Sentence};
 use fleet_types::{Goal, KeptServices, OnFailure, Service, Setback, Standing, Version, WhyKept};
 
 use super::draft::Draft;
@@ -54,7 +55,7 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
             is_restoring: true,
             setback: Some(Setback {
                 revision,
-                why: why.to_string(),
+                why: why.sentence(),
                 has_gone_on: false,
                 last_lines: logged.map_or_default(|copy| copy.report.last_lines.clone()),
                 container: logged.map(|copy| copy.name.to_owned()),
@@ -70,8 +71,9 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
     }
     if let Some(version) = record.history.last_mut() {
         note_kept(version, &fates);
-        version.failure =
-            Some(format!("{}{}{older_secrets}", Cause::RolledBack(why), version.kept));
+        let cause = Cause::RolledBack(why);
+        let text = format!("{cause}{}{older_secrets}", version.kept);
+        version.failure = Some(Sentence::quoting(text, cause.quoted_error()));
         version.failed_service = Some(failed.to_owned());
     }
     record.end_releases();
@@ -196,13 +198,13 @@ pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         if let Some(service) = record.services.get_mut(name).filter(|_| goes_on) {
             service.setback = Some(Setback {
                 revision: project.revision,
-                why: why.to_string(),
+                why: why.sentence(),
                 has_gone_on: true,
                 ..Setback::default()
             });
         }
         if let Some(version) = record.history.last_mut().filter(|last| last.failure.is_none()) {
-            version.failure = Some(why.to_string());
+            version.failure = Some(why.sentence());
             version.failed_service = Some(name.to_owned());
         }
     }

@@ -17,11 +17,11 @@ pub(super) struct Updater<'s, 'a> {
     pub name: &'a str,
     pub service: &'a Service,
     /// Whether its dependencies let it start.
-    pub gate: Gate<'a>,
-    pub pre_start: PreStart<'a>,
+    pub gate: Gate,
+    pub pre_start: PreStart,
     /// Whether a service that depends on it has to stop first.
     pub has_running_dependents: bool,
-    pub progress: RolloutProgress<'a>,
+    pub progress: RolloutProgress,
     /// Whether this plan has held a container back because the gate is not open.
     pub waits_at_gate: bool,
 }
@@ -38,7 +38,7 @@ impl Updater<'_, '_> {
         let incarnation = format!("{version}.{:08x}", draft.random() & 0xffff_ffff);
         let service = self.name.to_owned();
         let mut instance = Instance { service, number, incarnation, ..Instance::default() };
-        instance.history.reason = reason;
+        instance.history.reason = reason.into();
         self.made_current(&instance)
     }
 
@@ -167,7 +167,7 @@ impl Updater<'_, '_> {
             return roles::hand_over(self.view, self.service, copy, draft);
         }
         match &self.progress.failure {
-            Some(failure) => draft.block(self.name, &Blocker::OthersWait(failure.clone())),
+            Some(failure) => draft.block(self.name, Blocker::OthersWait(failure.clone())),
             None => draft.mark_busy(),
         }
         false

@@ -70,9 +70,13 @@ impl<'a> Placed<'a> {
     }
 
     /// Why it has failed its rollout check.
-    pub(super) fn failure(&self) -> Option<Failure<'a>> {
+    pub(super) fn failure(&self) -> Option<Failure> {
         let RolloutStatus::Failed(why) = self.rollout_status()? else { return None };
-        Some(Failure::Check { container: self.name, host: self.host, why })
+        Some(Failure::Check {
+            container: self.name.to_owned(),
+            host: self.host.to_owned(),
+            why: why.sentence.clone(),
+        })
     }
 
     /// Whether it has failed in an update, so that only a command gives it another try.

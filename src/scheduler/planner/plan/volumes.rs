@@ -331,7 +331,7 @@ pub(super) fn hold<'a>(
     }
     draft.mark_busy();
     draft.plan.progress.busy_services.insert(name.to_owned());
-    draft.wait(name, Awaited::Transfer(first));
+    draft.wait(name, Awaited::from(first));
     true
 }
 
@@ -349,7 +349,7 @@ pub(super) fn hold_copies(
         {
             held.insert(number);
             draft.mark_busy();
-            draft.wait(name, Awaited::Transfer(transfer));
+            draft.wait(name, Awaited::from(transfer));
             let Some(copy) = view.copy(name, number) else { continue };
             if copy.instance.wanted != Wanted::Run || hand_over(view, service, copy, draft) {
                 stop(view, copy, transfer, draft);

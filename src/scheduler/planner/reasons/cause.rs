@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use fleet_types::reasons::{Awaited, Explanation, Failure, Sentence};
 use fleet_types::volumes::Transfer;
 use fleet_types::{Excess, Metric, ScalingReason};
 use units::size;
 
-use super::hindrance::{Awaited, Failure};
 use super::placement::{Imbalance, WhyLeave};
 
 /// The reason of a decision. Times are texts, as the time zone of a job shows them.
@@ -15,7 +15,7 @@ pub(crate) enum Cause<'a> {
     // Stops and starts.
     #[error("a command stops it")]
     StopCommand,
-    #[error("for {}", Awaited::Transfer(.0))]
+    #[error("for {}", Awaited::from(*.0))]
     Transfer(&'a Transfer),
     #[error("for {}", Awaited::StandbyConversion)]
     StandbyConversion,
@@ -51,9 +51,9 @@ pub(crate) enum Cause<'a> {
     #[error("it has been unhealthy for {seconds} s; this is replacement {number} in a row")]
     UnhealthyAgain { seconds: u64, number: u64 },
     #[error("{0}")]
-    Failed(Failure<'a>),
+    Failed(Failure),
     #[error("{0}, so it was rolled back")]
-    RolledBack(Failure<'a>),
+    RolledBack(Failure),
 
     // Removals.
     #[error("the project is removed")]
@@ -109,13 +109,24 @@ pub(crate) enum Cause<'a> {
     #[error("it has not started")]
     NotStarted,
     /// This quotes the host's error.
-    #[error("it {mark}{0}", mark = fleet_types::redact::NOT_STARTED)]
+    #[error("it has not started: {0}")]
     CantStart(&'a str),
     /// This quotes the reason that an earlier plan has stored with the run.
     #[error("{0}")]
-    GivenUp(&'a str),
+    GivenUp(&'a Sentence),
     #[error("it is an old run")]
     OldRun,
+}
+
+impl Explanation for Cause<'_> {
+    fn quoted_error(&self) -> Option<&str> {
+        match self {
+            Self::Failed(failure) | Self::RolledBack(failure) => failure.quoted_error(),
+            Self::CantStart(error) => Some(error),
+            Self::GivenUp(why) => why.quoted_error(),
+            _ => None,
+        }
+    }
 }
 
 /// A run of a job that is left out.

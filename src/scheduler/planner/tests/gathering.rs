@@ -20,7 +20,7 @@ fn hosts(fleet: &Fleet) -> [String; 3] {
 
 fn reason(fleet: &Fleet, service: &str) -> String {
     let instances = &fleet.state.assignments["p"][&fleet.hosts(service)].instances;
-    instances[&format!("p-{service}-1")].history.reason.clone()
+    instances[&format!("p-{service}-1")].history.reason.to_string()
 }
 
 fn limit_home(fleet: &mut Fleet, millicpus: u64) {

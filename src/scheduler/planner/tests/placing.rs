@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fleet_types::api::{Action, Change};
+use fleet_types::reasons::{Blocker, DependencyFailure, Reason};
 use fleet_types::{Health, Host, Phase, Wanted};
 use serde_json::json;
 
@@ -47,7 +48,12 @@ fn a_failed_dependency_blocks_unless_it_is_optional() {
     assert_eq!(fleet.ordered(Wanted::Run), ["db-1", "lenient-1"]);
     assert_eq!(
         fleet.progress().blocked,
-        BTreeMap::from([("strict".into(), "p-db-1 is unhealthy".into())])
+        BTreeMap::from([(
+            "strict".into(),
+            Reason::of(Blocker::Dependency(DependencyFailure::Unhealthy {
+                container: "p-db-1".into()
+            }))
+        )])
     );
     assert!(!fleet.progress().is_busy);
 }
@@ -405,7 +411,7 @@ fn placement_follows_each_rule() {
         fleet.state.settings.get_mut("h3").unwrap().capacity.millicpus = 2000;
         fleet.up(&json!({"s": service}));
         assert_eq!(fleet.hosts("s"), hosts, "{service}");
-        let found = fleet.progress().unplaced.values().next().cloned().unwrap_or_default();
+        let found = fleet.progress().unplaced.values().next().map_or_default(ToString::to_string);
         assert!(found.contains(why) && found.is_empty() == why.is_empty(), "{service}: {found}");
     }
 }

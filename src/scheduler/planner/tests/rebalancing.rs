@@ -244,7 +244,7 @@ fn a_copy_stays_if_its_successor_fails_and_the_service_rests() {
     let status = watched.fleet.state.statuses.get_mut("p").unwrap().get_mut("h2").unwrap();
     let rollout_status =
         status.reports.get_mut("p-web-4").unwrap().rollout_status.as_mut().unwrap();
-    rollout_status.1 = RolloutStatus::Failed("is unhealthy".to_owned());
+    rollout_status.1 = RolloutStatus::Failed("is unhealthy".into());
     watched.pass(1700, 0);
     assert_eq!(watched.fleet.hosts("web"), "h1 h1 h1 h1");
     assert_eq!(watched.fleet.journal(), ["31 rebalance p-web-4", "32 stay p-web-4"]);

@@ -38,7 +38,7 @@ impl Fleet {
     }
 
     pub(super) fn fail(&mut self, name: &str) {
-        self.report_check(name, &RolloutStatus::Failed("is unhealthy".to_owned()));
+        self.report_check(name, &RolloutStatus::Failed("is unhealthy".into()));
     }
 
     fn with(services: &Value) -> Self {
@@ -145,7 +145,10 @@ fn a_failed_update_goes_back_and_keeps_the_container_that_still_serves() {
     assert_eq!(fleet.instance("p-web-1").spec.template, good);
     let why = fleet.web().setback.clone().unwrap().why;
     assert!(why.starts_with("p-web-2 on h") && why.ends_with(" is unhealthy"), "{why}");
-    assert_eq!(fleet.project().history[1].failure, Some(format!("{why}, so it was rolled back")));
+    assert_eq!(
+        fleet.project().history[1].failure,
+        Some(format!("{why}, so it was rolled back").into())
+    );
     assert!(
         !fleet.web().is_changing()
             && !fleet.progress().is_busy

@@ -76,7 +76,7 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
         }
         let (name, host, reason) =
             (transfer.names(), transfer.to.clone(), TransferEvent(transfer, &step).to_string());
-        let decision = Decision { action: Action::MoveVolume, name, host, reason };
+        let decision = Decision { action: Action::MoveVolume, name, host, reason: reason.into() };
         let projects: BTreeSet<_> =
             users(state, transfer).iter().map(|user| user.project).collect();
         update

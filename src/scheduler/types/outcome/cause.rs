@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::expectation::Expectation;
 use super::observation::{Observation, ObservedContainer};
 use super::obstacle::Obstacle;
-use crate::summary::Trouble;
+use crate::reasons::Trouble;
 
 /// How well an obstacle explains a failure. The best comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,11 +9,11 @@ use super::observation::{Observation, ObservedContainer};
 use super::obstacle::Obstacle;
 use super::patience::{Obstacles, Patience};
 use crate::api::Change;
+use crate::reasons::Trouble;
 use crate::records::{
     Condition, Goal, Health, Instance, Phase, Progress, Project, RolloutStatus, Service, Setback,
     Wanted,
 };
-use crate::summary::Trouble;
 
 /// A host reports a container as crashing for at most this long after its last restart.
 const CRASHING_MAX: Duration = Duration::from_secs(15);
@@ -287,7 +287,11 @@ impl Expectation {
         let unplaced = seen.progress.unplaced.clone().into_iter().filter(|(container, _)| {
             seen.service_of_unplaced(container).is_none_or(|service| self.concerns(service))
         });
-        unplaced.map(|(container, why)| (Obstacle::Unplaced { container, why }, patience)).collect()
+        unplaced
+            .map(|(container, why)| {
+                (Obstacle::Unplaced { container, why: why.to_string() }, patience)
+            })
+            .collect()
     }
 
     /// The services that lack a primary. The time counts from when all their copies are healthy.
@@ -319,7 +323,7 @@ impl Expectation {
     fn of_planner(&self, seen: &Observation<'_>) -> Vec<Obstacle> {
         let (mut all, progress) = (Vec::new(), seen.progress);
         for (service, why) in progress.blocked.iter().filter(|(name, _)| self.concerns(name)) {
-            all.push(Obstacle::Blocked { service: service.clone(), why: why.clone() });
+            all.push(Obstacle::Blocked { service: service.clone(), why: why.sentence.clone() });
         }
         // A container that only stays on a drained host breaks no rule of its service.
         let mut stuck = progress.stuck.clone();
@@ -329,7 +333,9 @@ impl Expectation {
                 stuck.remove(container.name);
             }
         }
-        all.extend(stuck.into_iter().map(|(name, why)| Obstacle::Stuck { name, why }));
+        all.extend(
+            stuck.into_iter().map(|(name, why)| Obstacle::Stuck { name, why: why.sentence }),
+        );
         all
     }
 
@@ -367,7 +373,7 @@ fn of_missing_host(
         return None;
     }
     let obstacle = match seen.progress.stuck.get(name) {
-        Some(why) => Obstacle::Stuck { name: name.into(), why: why.clone() },
+        Some(why) => Obstacle::Stuck { name: name.into(), why: why.sentence.clone() },
         None => Obstacle::HostDown { container: name.into(), host: host.into() },
     };
     Some((obstacle, Patience::Host))

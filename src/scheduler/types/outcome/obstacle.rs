@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::reasons::{Explanation, Sentence, Trouble, stored};
 use crate::records::KeptServices;
-use crate::summary::Trouble;
 
 /// A reason for a command to fail. The names of the variants and fields are a stored format.
 ///
@@ -30,9 +30,17 @@ pub enum Obstacle {
     /// No host fits a container.
     Unplaced { container: String, why: String },
     /// A service waits for a dependency or a new copy that has failed.
-    Blocked { service: String, why: String },
+    Blocked {
+        service: String,
+        #[serde(flatten, with = "stored::why")]
+        why: Sentence,
+    },
     /// A container or a volume can't leave its host.
-    Stuck { name: String, why: String },
+    Stuck {
+        name: String,
+        #[serde(flatten, with = "stored::why")]
+        why: Sentence,
+    },
     /// A host doesn't have a published port. Without a reason, it has not looked at the port.
     PortClosed { service: String, host: String, why: Option<String> },
     /// No entry host serves a route.
@@ -42,7 +50,8 @@ pub enum Obstacle {
     /// An update has failed. It was rolled back unless it has gone on.
     UpdateFailed {
         services: Vec<String>,
-        why: String,
+        #[serde(flatten, with = "stored::why")]
+        why: Sentence,
         has_gone_on: bool,
         #[serde(default, skip_serializing_if = "KeptServices::is_empty")]
         kept: KeptServices,
@@ -81,6 +90,18 @@ impl Obstacle {
             | Self::TimedOut => {}
         }
         cause
+    }
+}
+
+impl Explanation for Obstacle {
+    fn quoted_error(&self) -> Option<&str> {
+        match self {
+            Self::Container { trouble, .. } => trouble.quoted_error(),
+            Self::Blocked { why, .. }
+            | Self::Stuck { why, .. }
+            | Self::UpdateFailed { why, .. } => why.quoted_error(),
+            _ => None,
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use super::expectation::Expectation;
 use super::observation::Observation;
 use super::obstacle::Obstacle;
 use super::tracker::Outcome;
+use crate::reasons::{Explanation, Sentence, stored};
 use crate::records::{Project, Version};
 
 /// Maximum number of obstacles that a version stores, and of services that have failed.
@@ -48,7 +49,8 @@ pub struct LastDeployment {
     /// Whether it has succeeded.
     pub state: DeploymentState,
     /// The first reason of a failure.
-    pub reason: Option<String>,
+    #[serde(flatten, with = "stored::reason")]
+    pub reason: Option<Sentence>,
 }
 
 /// Whether a deployment has succeeded.
@@ -110,11 +112,11 @@ impl Version {
 
     /// Why its deployment has failed. The planner notes a failed update before the outcome is decided, and a
     /// controller that stores no outcomes notes nothing else. That reason comes first, because it outlasts the others.
-    pub fn why_failed(&self) -> Option<String> {
+    pub fn why_failed(&self) -> Option<Sentence> {
         let all = self.result().map_or(&[][..], Outcome::obstacles);
         let of_update = all.iter().find(|one| matches!(one, Obstacle::UpdateFailed { .. }));
-        let of_update = of_update.map(ToString::to_string).or_else(|| self.failure.clone());
-        of_update.or_else(|| all.first().map(ToString::to_string))
+        let of_update = of_update.map(Explanation::sentence).or_else(|| self.failure.clone());
+        of_update.or_else(|| all.first().map(Explanation::sentence))
     }
 }
 

@@ -307,7 +307,7 @@ fn a_deployment_that_asks_for_less_leaves_the_failure() {
 
 #[test]
 fn a_failed_update_is_named_before_other_obstacles() {
-    let (services, why) = (vec!["web".to_owned()], "web-3 has exited".to_owned());
+    let (services, why) = (vec!["web".to_owned()], "web-3 has exited".into());
     let update = Obstacle::UpdateFailed {
         services,
         why,
@@ -316,7 +316,7 @@ fn a_failed_update_is_named_before_other_obstacles() {
     };
     let mut project = Project { history: vec![Version::default()], ..Project::default() };
     project.conclude_deployment(Outcome::failed([unplaced(1), update.clone()]));
-    assert_eq!(project.history[0].why_failed(), Some(update.to_string()));
+    assert_eq!(project.history[0].why_failed(), Some(update.to_string().into()));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::instance::Instance;
 use super::role::{HandoverResult, Role};
 use super::update::RolloutStatus;
+use crate::reasons::{Awaited, Blocker, Hold, NoPlace, Reason, Stuck, stored};
 use crate::volumes::AnonymousVolume;
 
 /// The [`Report::start_allowance`] of a container without a longer start period.
@@ -68,7 +69,7 @@ pub struct Report {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_out_of_memory: bool,
     /// The id of its rollout check, and how far that is.
-    #[serde(rename = "verdict", skip_serializing_if = "Option::is_none")]
+    #[serde(flatten, with = "stored::verdict", skip_serializing_if = "Option::is_none")]
     pub rollout_status: Option<(u64, RolloutStatus)>,
     /// The end of its log, if it has failed its rollout check.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -96,9 +97,9 @@ pub struct Report {
     pub replaced_path: Option<String>,
     /// Why the host can't carry out the order. It keeps trying.
     pub error: Option<String>,
-    /// Why the host doesn't create or start it yet. This is no failure.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hold: Option<String>,
+    /// What the order waits for on the host, if it has waited for a few seconds.
+    #[serde(flatten, with = "stored::hold", skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Reason<Hold>>,
     /// The order that has failed with that error. Older agents don't report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_order: Option<u64>,
@@ -206,17 +207,21 @@ pub struct Progress {
     /// The revision of the project that the assignments follow.
     pub revision: u64,
     /// The containers that have no host, each with the reason; of each service only the first few.
-    pub unplaced: BTreeMap<String, String>,
+    #[serde(flatten, with = "stored::unplaced")]
+    pub unplaced: BTreeMap<String, Reason<NoPlace>>,
     /// The services of these containers.
     pub unplaced_services: BTreeSet<String>,
     /// The number of all containers that have no host.
     pub unplaced_count: usize,
     /// The services that wait, each with what for.
-    pub waiting: BTreeMap<String, String>,
+    #[serde(flatten, with = "stored::waiting")]
+    pub waiting: BTreeMap<String, Reason<Awaited>>,
     /// The services that can't go on because a dependency or a new copy has failed, each with the reason.
-    pub blocked: BTreeMap<String, String>,
+    #[serde(flatten, with = "stored::blocked")]
+    pub blocked: BTreeMap<String, Reason<Blocker>>,
     /// The containers that should leave a drained or lost host and can't, each with the reason.
-    pub stuck: BTreeMap<String, String>,
+    #[serde(flatten, with = "stored::stuck")]
+    pub stuck: BTreeMap<String, Reason<Stuck>>,
     /// Those of them that break a rule of their service, such as a constraint.
     pub held_back: BTreeSet<String>,
     /// The services with `x-cron`, each with the time of its next run.

@@ -20,6 +20,7 @@ use super::project::Restart;
 use super::role::Handover;
 use super::update::{RolloutCheck, RolloutStatus};
 use super::upkeep::{Healing, JobRun, Move};
+use crate::reasons::{Sentence, stored};
 use crate::volumes::Luggage;
 
 /// One copy of a service.
@@ -230,7 +231,8 @@ pub struct History {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resumes: bool,
     /// Why it is on this host, in words for the user.
-    pub reason: String,
+    #[serde(flatten, with = "stored::reason")]
+    pub reason: Sentence,
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::release::KeptServices;
 use crate::outcome::{StoredOutcome, readable_outcome};
+use crate::reasons::{CheckFailure, Reason, Sentence, stored};
 
 /// `update_config` or `rollback_config`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +60,8 @@ pub struct Setback {
     /// The project's revision at that time.
     pub revision: u64,
     /// What has failed.
-    pub why: String,
+    #[serde(flatten, with = "stored::why")]
+    pub why: Sentence,
     /// Whether the update has gone on nevertheless. Otherwise it was rolled back.
     pub has_gone_on: bool,
     /// The end of the log of a container that has failed, and that the rollback has removed.
@@ -106,7 +108,7 @@ pub enum RolloutStatus {
     /// It has just failed. The command line has a moment to read its log, before a rollback removes it.
     Failing,
     /// It has failed. The text follows its name.
-    Failed(String),
+    Failed(Reason<CheckFailure>),
 }
 
 impl RolloutStatus {
@@ -143,7 +145,8 @@ pub struct Version {
     /// The version that `rollback` has brought back.
     pub restores: Option<u64>,
     /// Why its update has failed.
-    pub failure: Option<String>,
+    #[serde(flatten, with = "stored::failure")]
+    pub failure: Option<Sentence>,
     /// The service whose update has failed so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_service: Option<String>,

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::reasons::{Sentence, stored};
 use serde::{Deserialize, Serialize};
 
 /// The keys of a service that let the fleet act by itself.
@@ -149,7 +150,8 @@ pub struct Entry {
     /// Where it happens; empty if that is no single host.
     pub host: String,
     /// Why.
-    pub reason: String,
+    #[serde(flatten, with = "stored::reason")]
+    pub reason: Sentence,
 }
 
 /// How far a schedule is. It is stored before the run is, so no leader can repeat one.

@@ -192,7 +192,7 @@ fn a_failed_job_and_a_failed_update_last_until_the_next_success() {
         assert_eq!(watch.look(&fleet.state), after);
     }
     for (number, failure, expected) in [(7, Some("x"), "update_failed 7 2s"), (8, None, "")] {
-        let version = Version { number, failure: failure.map(str::to_owned), ..Version::default() };
+        let version = Version { number, failure: failure.map(Into::into), ..Version::default() };
         fleet.state.projects.get_mut("p").unwrap().history.push(version);
         assert_eq!(watch.look(&fleet.state), expected);
     }

@@ -1,0 +1,115 @@
+//! Why a host has not carried out the order of a container yet.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::sentence::Explanation;
+
+/// What a container waits for on its host. None of these is an error, and each can end without a command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Hold {
+    /// A singleton would be stopped again at once, and the leader may be about to start it elsewhere.
+    #[error(
+        "waits until the servers renew the lease of this host, because a singleton must not run twice"
+    )]
+    LeaseEnding,
+    /// The leader has given this other container of the project up, and the Engine still runs it.
+    #[error(
+        "waits until {0} has stopped, which no longer belongs on this host and may use the same data; \
+         if it doesn't stop, the log of this host's agent says why"
+    )]
+    StrayContainer(String),
+    /// The data of `x-standby` is not open.
+    #[error("{0}")]
+    Data(DataHold),
+    /// The host has not got the template from the store, or the Engine has not said whether it has the image.
+    #[error(
+        "waits until this host has read its settings from the servers, and has looked for its image"
+    )]
+    Template,
+    /// The host pulls the image, or other images first.
+    #[error("waits until this host has pulled its image")]
+    Image,
+    /// The containers of Docker Compose run on until the host has all images of the project, and has stopped them.
+    #[error(
+        "waits until this host has all images of the project, and has taken over from Docker Compose"
+    )]
+    TakeOver,
+    /// It starts first, and the container that it replaces runs on.
+    #[error("waits until the new container works; the old one keeps running until then")]
+    RolloutCheck,
+    /// A call to the Engine is under way, or waits for its turn.
+    #[error("{0}")]
+    Call(Call),
+    /// A call has failed, but not often enough for the report to have its error.
+    #[error("waits for the next attempt, because a call to the Docker Engine has failed")]
+    Retry,
+}
+
+/// How serious a [`Hold`] is.
+impl Hold {
+    /// Whether the host holds back a start that it could make. `status` and the alerts report that as a problem.
+    /// The standby of a project has problems of its own.
+    pub fn is_problem(&self) -> bool {
+        matches!(self, Self::LeaseEnding | Self::StrayContainer(_))
+    }
+
+    /// Whether this is an ordinary step that takes its time.
+    pub fn is_ordinary(&self) -> bool {
+        !self.is_problem() && !matches!(self, Self::Data(_))
+    }
+}
+
+impl Explanation for Hold {
+    fn quoted_error(&self) -> Option<&str> {
+        None
+    }
+}
+
+/// What a host has asked its Engine for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the sentence of each variant explains it")]
+pub enum Call {
+    #[error("waits until the Docker Engine has created it with its files")]
+    Create,
+    #[error("waits until its steps of pre_start have ended")]
+    PreStart,
+    #[error("waits until the Docker Engine has started it")]
+    Start,
+    #[error("waits until it has started, and its post_start has ended")]
+    PostStart,
+    #[error(
+        "waits until the running container has stopped, which may take its pre_stop and its stop_grace_period"
+    )]
+    Stop,
+    #[error("waits until the Docker Engine has removed the stopped container")]
+    Remove,
+    #[error("waits until the Docker Engine has given the new container its name")]
+    Rename,
+}
+
+/// Why the data of `x-standby` keeps containers from being created or started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum DataHold {
+    /// This holds all containers of the project, and the others only those with data.
+    #[error(
+        "waits for a quorum: this host has stopped the project, because its standby host may take over"
+    )]
+    Fenced,
+    /// The record names another host.
+    #[error("waits until this host is the active host of x-standby")]
+    NotActive,
+    /// The host is about to open the data.
+    #[error("waits until the data of x-standby is ready on this host")]
+    Closed,
+    /// The storage has this error.
+    #[error("waits for the data of x-standby: {0}")]
+    Failing(String),
+    /// This holds only the containers of these services.
+    #[error("waits for data that the snapshot of the failover lacks")]
+    Lost(BTreeSet<String>),
+}

@@ -1,0 +1,87 @@
+//! What the report of a host shows to be wrong with a container.
+
+use serde::{Deserialize, Serialize};
+
+use super::sentence::Explanation;
+use crate::records::{Health, Instance, Phase, Report, Restart, Wanted};
+
+/// What is wrong with a container. The names of the variants are a stored format.
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Trouble {
+    /// Its host can't carry out the order.
+    #[error("can't start: {0}")]
+    Error(String),
+    /// It has exited, and should run.
+    #[error("has exited with code {0}")]
+    Exited(i64),
+    /// Its health check fails.
+    #[error("is unhealthy")]
+    Unhealthy,
+    /// It exits again and again.
+    #[error("keeps restarting")]
+    Restarting,
+}
+
+impl Trouble {
+    /// What is wrong with a container on a host that is up. Code that explains a container to users asks for its
+    /// [diagnosis](crate::diagnosis) instead.
+    pub fn of(instance: &Instance, report: &Report) -> Option<Self> {
+        if report.order != instance.order && instance.wanted != Wanted::Keep {
+            let is_stale = report.failed_order.is_some_and(|order| order != instance.order);
+            return report
+                .error
+                .clone()
+                .filter(|_| !report.lacks_image && !is_stale)
+                .map(Self::Error);
+        }
+        match (instance.wanted, report.phase) {
+            (Wanted::Keep, phase) if !phase.is_alive() => instance
+                .history
+                .ended
+                .filter(|code| *code != 0 && instance.history.has_run)
+                .map(Self::Exited),
+            (Wanted::Run, Phase::Exited)
+                if report.exit_code != 0 || instance.spec.restart == Restart::Always =>
+            {
+                Some(Self::Exited(report.exit_code))
+            }
+            (Wanted::Run, Phase::Restarting) => Some(Self::Restarting),
+            (Wanted::Run, Phase::Running) => match report.health {
+                Some(Health::Unhealthy) => Some(Self::Unhealthy),
+                Some(Health::Healthy) => None,
+                _ => report.is_crashing.then_some(Self::Restarting),
+            },
+            _ => None,
+        }
+    }
+}
+
+impl Explanation for Trouble {
+    fn quoted_error(&self) -> Option<&str> {
+        if let Self::Error(error) = self { Some(error) } else { None }
+    }
+}
+
+/// Why a container has failed its rollout check. The text follows its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckFailure {
+    /// It can't start, or doesn't work.
+    #[error("{0}")]
+    Trouble(Trouble),
+    /// It has no health check, and doesn't listen.
+    #[error(
+        "listens on no port after two minutes, although the version before it did; if that is right, add a \
+         healthcheck, or stop the service before the update"
+    )]
+    NoPort,
+}
+
+impl Explanation for CheckFailure {
+    fn quoted_error(&self) -> Option<&str> {
+        if let Self::Trouble(trouble) = self { trouble.quoted_error() } else { None }
+    }
+}
