@@ -6,6 +6,9 @@
 //! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
 //! that was killed at any moment goes on where it was.
 //!
+//! An order that is not carried out has an error or a [`Hold`](fleet_types::reasons::Hold) in its report. `Reconciler::advance` chooses
+//! the hold, and `holds` reports it when it has lasted.
+//!
 //! `projects` says which projects have to be compared, and `removed` which containers a user has removed for good.
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
 //! `handover` makes a primary give up its role, and `former` removes what an earlier agent of this host has left.
@@ -14,6 +17,7 @@
 
 mod former;
 mod handover;
+mod holds;
 mod images;
 mod last_lines;
 mod link;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::handover::Handovers;
+use super::holds::Holds;
 use super::images::{Readiness, Templates};
 use super::last_lines::LastLines;
 use super::link::{Desired, Observed, Statuses};
@@ -29,8 +30,6 @@ pub(super) const START_MARGIN: Duration = Duration::from_secs(4);
 const LISTING_MAX: Duration = Duration::from_secs(30);
 /// The pause while the engine doesn't answer.
 const ENGINE_PAUSE: Duration = Duration::from_millis(500);
-/// A container that waits for its data reports that only after this time, because each start has a short wait.
-const HOLD_GRACE: Duration = Duration::from_secs(3);
 /// The time between two comparisons of all projects.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -45,8 +44,7 @@ pub(super) struct Reconciler<R> {
     last_lines: LastLines,
     /// `None` if this host takes no part in `x-standby`.
     gates: Option<watch::Receiver<Gates>>,
-    /// Since when containers of each project have waited for their gate.
-    held_since: BTreeMap<String, Instant>,
+    holds: Holds,
     /// When all projects are compared next.
     compare_all_at: Instant,
     /// When the next comparison is due.
@@ -65,7 +63,7 @@ impl<R: Runtime> Reconciler<R> {
             handovers,
             last_lines: LastLines::default(),
             gates: None,
-            held_since: BTreeMap::new(),
+            holds: Holds::default(),
             compare_all_at: time::now(),
             wake_at: time::now(),
         }
@@ -208,7 +206,7 @@ impl<R: Runtime> Reconciler<R> {
         };
         self.work.forget_unseen(name);
         project.status = None;
-        let shown_at = self.delay_holds(name, &mut status);
+        let shown_at = self.holds.hide_short(name, &mut status);
         project.due = self.work.next_retry(name, now).into_iter().chain(shown_at).min();
         project.is_at_rest = !self.work.has_calls(name)
             && !self.templates.are_used_by(name)
@@ -221,30 +219,12 @@ impl<R: Runtime> Reconciler<R> {
     }
 
     /// Why an instance may be neither created nor started.
-    fn hold(&self, project: &str, instance: &Instance) -> Option<DataHold> {
+    fn data_hold(&self, project: &str, instance: &Instance) -> Option<DataHold> {
         let uses_standby = instance.spec.uses_standby;
         match &self.gates {
             Some(gates) => gates.borrow().hold(project, &instance.service, uses_standby),
             None => uses_standby.then_some(DataHold::NotActive),
         }
-    }
-
-    /// Takes the reasons of short waits out of a status. Returns when they will be shown.
-    fn delay_holds(&mut self, project: &str, status: &mut Status) -> Option<Instant> {
-        if status.reports.values().all(|report| report.hold.is_none()) {
-            self.held_since.remove(project);
-            return None;
-        }
-
-        let now = time::now();
-        let shown_at = *self.held_since.entry(project.to_owned()).or_insert(now) + HOLD_GRACE;
-        if shown_at <= now {
-            return None;
-        }
-        for report in status.reports.values_mut() {
-            report.hold = None;
-        }
-        Some(shown_at)
     }
 
     /// Stops the singletons of a project if the leader may soon start them elsewhere.
@@ -267,23 +247,8 @@ impl<R: Runtime> Reconciler<R> {
         may_start_singletons: bool,
     ) -> Status {
         let mut status = Status::default();
-        for (name, containers) in
-            found.iter().filter(|(name, _)| !assignment.instances.contains_key(**name))
-        {
-            let key = Key::new(project, name);
-            let Some(step) = next_step(None, containers, Notes::default()) else { continue };
-            // The leader has given this container up, and its replacement may run already.
-            if self.work.is_free(&key, 0) {
-                self.work.start(key, step, StepInput { is_urgent: true, ..StepInput::default() });
-            } else {
-                self.work.leave_post_start(&key);
-            }
-        }
-        // After a boot, the Engine may run a container that the leader has given up. Its data may have another user by now.
-        let has_strays = found.iter().any(|(name, containers)| {
-            !assignment.instances.contains_key(*name)
-                && containers.iter().any(|container| container.report.phase.is_alive())
-        });
+        let stray = self.remove_strays(project, assignment, found);
+
         // Docker Compose's containers run until all images are here.
         let waits = assignment.takes_over && !self.work.has_taken_over(project);
         let mut have_images = true;
@@ -306,11 +271,11 @@ impl<R: Runtime> Reconciler<R> {
             let has_failed = matches!(rollout_status, Some((_, RolloutStatus::Failed(_))));
             let step = step.filter(|step| !(has_failed && *step == Step::Wait));
             let step = if waits && instance.wanted.is_active() { Some(Step::Pull) } else { step };
-            let is_held = instance.spec.is_singleton && !may_start_singletons
-                || has_strays && instance.host_id.is_some();
+
+            let start_hold = start_hold(instance, may_start_singletons, stray);
             let is_at_rest = step.is_none() && instance.wanted == Wanted::Run;
             let mut report =
-                self.advance(key.clone(), (instance, containers, last_report), step, is_held);
+                self.advance(&key, (instance, containers, last_report), step, start_hold);
             if is_at_rest && report.order == instance.order {
                 self.prepare(key, instance, &report, &spares);
             }
@@ -319,15 +284,18 @@ impl<R: Runtime> Reconciler<R> {
             have_images &= report.order == instance.order;
             if waits {
                 report.order = 0;
+                report.hold.get_or_insert_with(|| Reason::of(Hold::TakeOver));
             }
             status.reports.insert(name.clone(), report);
         }
+
         let key = Key::new(project, "");
         let deletes = !assignment.delete_volumes.is_empty() && found.is_empty();
         status.deleted_volumes = self.work.deleted_volumes(&key, &assignment.delete_volumes);
         // A new command gets a new attempt, and not the error of the last one.
         let revision = assignment.instances.values().map(|instance| instance.basis.revision).max();
-        if self.work.is_free(&key, revision.unwrap_or(0)) {
+        self.work.note_order(&key, revision.unwrap_or(0));
+        if self.work.is_free(&key) {
             if waits && have_images {
                 self.work.take_over(key.clone());
             } else if deletes && status.deleted_volumes != assignment.delete_volumes {
@@ -336,6 +304,34 @@ impl<R: Runtime> Reconciler<R> {
         }
         status.error = self.work.error(&key);
         status
+    }
+
+    /// Removes the containers that the assignment doesn't have. Returns the first one that still runs.
+    fn remove_strays<'a>(
+        &mut self,
+        project: &str,
+        assignment: &Assignment,
+        found: &Found<'a>,
+    ) -> Option<&'a str> {
+        let mut running = None;
+        for (name, containers) in
+            found.iter().filter(|(name, _)| !assignment.instances.contains_key(**name))
+        {
+            if containers.iter().any(|container| container.report.phase.is_alive()) {
+                running.get_or_insert(*name);
+            }
+
+            let key = Key::new(project, name);
+            let Some(step) = next_step(None, containers, Notes::default()) else { continue };
+            self.work.note_order(&key, 0);
+            // The leader has given this container up, and its replacement may run already.
+            if self.work.is_free(&key) {
+                self.work.start(key, step, StepInput { is_urgent: true, ..StepInput::default() });
+            } else {
+                self.work.leave_post_start(&key);
+            }
+        }
+        running
     }
 
     /// Creates the upcoming replacement, and removes those that will not come. The report doesn't show this.
@@ -354,7 +350,7 @@ impl<R: Runtime> Reconciler<R> {
             );
         } else if let Some((upcoming, Readiness::Ready(template))) = upcoming.zip(readiness)
             && spares.is_empty()
-            && self.hold(&key.project, upcoming).is_none()
+            && self.data_hold(&key.project, upcoming).is_none()
             && report.phase == Phase::Running
             && instance.rollout.predecessor.is_none()
         {
@@ -380,7 +376,7 @@ impl<R: Runtime> Reconciler<R> {
             return None;
         }
         // The failures of an earlier order don't count, and a start has not ended before its hooks have.
-        self.work.is_free(key, instance.order);
+        self.work.note_order(key, instance.order);
         // A container that a reboot or the end of the lease has stopped has not failed.
         let is_halted =
             |container: &&Container| container.was_interrupted || self.work.was_fenced(key);
@@ -395,81 +391,127 @@ impl<R: Runtime> Reconciler<R> {
         Some((rollout_check.id, rollout_status))
     }
 
-    /// Starts the next step of a container if that is possible now, and reports on it.
+    /// Starts the next step of a container if that is possible now, and reports on it. While a step is left, the report has
+    /// an error or a hold.
     fn advance(
         &mut self,
-        key: Key,
+        key: &Key,
         (instance, containers, last): (&Instance, &[&Container], Option<&Report>),
         step: Option<Step>,
-        is_held: bool,
+        start_hold: Option<Hold>,
     ) -> Report {
-        // An outdated container that still runs says more than a replacement that was not yet started.
-        let own = current(instance, containers);
-        let started = own.filter(|container| {
-            instance.wanted == Wanted::Run && container.report.phase != Phase::Created
-        });
-        let alive = containers.iter().copied().find(|container| container.report.phase.is_alive());
-        let shown = started.or(alive).or(own).or(containers.first().copied());
+        let shown = shown_container(instance, containers);
         let report = shown.map(|container| container.report.clone());
         let mut report = report.unwrap_or_else(|| report_without_container(instance, last));
-        let is_free = self.work.is_free(&key, instance.order);
-        report.is_crashing |= self.work.is_crashing(&key);
-        report.failed_hook = self.work.failed_hook(&key);
-        if instance.wanted == Wanted::Prepare || self.work.is_busy(&key) || step.is_some() {
+        self.work.note_order(key, instance.order);
+        report.is_crashing |= self.work.is_crashing(key);
+        report.failed_hook = self.work.failed_hook(key);
+        if instance.wanted == Wanted::Prepare || self.work.is_busy(key) || step.is_some() {
             self.templates.keep(&key.project, instance);
         }
+
+        // The Engine shows the effect of a call before that has ended, as when `post_start` runs.
         let Some(step) = step else {
-            if !self.work.is_busy(&key) {
-                report.error = self.work.finish(&key);
-                report.order = if report.error.is_none() { instance.order } else { 0 };
+            if self.work.is_busy(key) {
+                return with_hold(report, self.work.hold(key));
             }
+            report.error = self.work.finish(key);
+            report.order = if report.error.is_none() { instance.order } else { 0 };
             return report;
         };
         if report.phase == Phase::Running && matches!(step, Step::Stop(_) | Step::Create { .. }) {
-            self.work.leave_post_start(&key);
+            self.work.leave_post_start(key);
         }
-        report.error = self.work.error(&key);
-        if self.work.take_missing_image(&key) {
+        report.error = self.work.error(key);
+        if self.work.take_missing_image(key) {
             self.templates.forget(&key.project, instance);
         }
-        let is_start = matches!(step, Step::Start(_) | Step::Revive(_));
         if matches!(step, Step::Revive(_)) {
             (report.order, report.phase) = (instance.order, Phase::Restarting);
         }
-        let template = match step
-            .needs_template()
-            .then(|| self.templates.get(&key.project, instance))
-        {
+
+        let readiness = step.needs_template().then(|| self.templates.get(&key.project, instance));
+        let template = match readiness {
             None => None,
             Some(Readiness::Ready(_)) if step == Step::Pull => {
                 return Report { order: instance.order, ..report };
             }
             Some(Readiness::Ready(template)) => Some((instance.clone(), template)),
-            Some(Readiness::Pulling) if shown.is_none() => {
-                return Report { phase: Phase::Pulling, ..report };
+            Some(Readiness::Pulling) => {
+                let phase = if shown.is_none() { Phase::Pulling } else { report.phase };
+                return with_hold(Report { phase, ..report }, Some(Hold::Image));
             }
-            Some(Readiness::Loading | Readiness::Pulling) => return report,
+            Some(Readiness::Loading) => return with_hold(report, Some(Hold::Template)),
             Some(Readiness::Failing(error)) => {
                 let lacks_image = matches!(error, RuntimeError::NoImage(_));
                 return Report { error: Some(super::work::text(&error)), lacks_image, ..report };
             }
         };
+
+        let is_start = matches!(step, Step::Start(_) | Step::Revive(_));
         if (is_start || matches!(step, Step::Create { .. }))
-            && let Some(hold) = self.hold(&key.project, instance)
+            && let Some(hold) = self.data_hold(&key.project, instance)
         {
             // A call that has met the closed data is no failure of the container.
-            return Report { hold: Some(Reason::of(Hold::Data(hold))), error: None, ..report };
+            return with_hold(Report { error: None, ..report }, Some(Hold::Data(hold)));
         }
-        if is_free && step != Step::Wait && !(is_start && is_held) {
-            let runs_pre_start = own.is_some_and(|container| needs_pre_start(instance, container));
-            let timeout = instance.options.timeout;
-            let is_urgent = is_healed(instance, containers);
-            let former_volumes = anonymous_names(&report);
-            let input =
-                StepInput { with: template, former_volumes, timeout, is_urgent, runs_pre_start };
-            self.work.start(key, step, input);
+        if is_start && start_hold.is_some() {
+            return with_hold(report, start_hold);
         }
-        report
+        if step == Step::Wait {
+            return with_hold(report, Some(Hold::RolloutCheck));
+        }
+
+        if self.work.is_free(key) {
+            let input = step_input(instance, containers, &report);
+            self.work.start(key.clone(), step, StepInput { with: template, ..input });
+        }
+        with_hold(report, self.work.hold(key))
+    }
+}
+
+/// The container that a report describes. An outdated one that still runs says more than a replacement that was not yet started.
+fn shown_container<'a>(instance: &Instance, containers: &[&'a Container]) -> Option<&'a Container> {
+    let meant = current(instance, containers);
+    let started = meant.filter(|container| {
+        instance.wanted == Wanted::Run && container.report.phase != Phase::Created
+    });
+    let alive = containers.iter().copied().find(|container| container.report.phase.is_alive());
+    started.or(alive).or(meant).or(containers.first().copied())
+}
+
+/// Why a container must not be started now, although it may be created. `stray` is a running container that no assignment has.
+fn start_hold(
+    instance: &Instance,
+    may_start_singletons: bool,
+    stray: Option<&str>,
+) -> Option<Hold> {
+    if instance.spec.is_singleton && !may_start_singletons {
+        return Some(Hold::LeaseEnding);
+    }
+
+    // After a boot, the Engine may run a container that the leader has given up. Its data may have another user by now.
+    let has_data = instance.host_id.is_some();
+    if has_data { stray.map(|name| Hold::StrayContainer(name.to_owned())) } else { None }
+}
+
+/// An error already says why the order is not carried out.
+fn with_hold(mut report: Report, hold: Option<Hold>) -> Report {
+    if report.error.is_none() {
+        report.hold = hold.map(Reason::of);
+    }
+    report
+}
+
+/// What a step needs, apart from the template.
+fn step_input(instance: &Instance, containers: &[&Container], report: &Report) -> StepInput {
+    let meant = current(instance, containers);
+    StepInput {
+        with: None,
+        former_volumes: anonymous_names(report),
+        timeout: instance.options.timeout,
+        is_urgent: is_healed(instance, containers),
+        runs_pre_start: meant.is_some_and(|container| needs_pre_start(instance, container)),
     }
 }
 
@@ -493,7 +535,10 @@ async fn gates_changed(gates: Option<&mut watch::Receiver<Gates>>) {
 fn is_under_way(report: &Report) -> bool {
     let has_result =
         report.rollout_status.as_ref().is_some_and(|(_, status)| *status != RolloutStatus::Pending);
-    report.order == 0 && report.error.is_none() && report.hold.is_none() && !has_result
+    // The data of a standby may stay closed for ever.
+    let hold = report.hold.as_ref().and_then(|reason| reason.kind.as_ref());
+    let waits_for_data = matches!(hold, Some(Hold::Data(_)));
+    report.order == 0 && report.error.is_none() && !waits_for_data && !has_result
 }
 
 /// Whether the reports on an assignment can change while its containers don't.

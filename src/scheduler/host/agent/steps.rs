@@ -1,5 +1,7 @@
 //! The next thing to do for one container (pure).
 
+use fleet_types::reasons::Call;
+use fleet_types::template::Template;
 use fleet_types::volumes::Luggage;
 use fleet_types::{Instance, Phase, Restart, Wanted};
 
@@ -33,6 +35,20 @@ pub(super) enum Step {
 impl Step {
     pub(super) fn needs_template(&self) -> bool {
         matches!(self, Self::Pull | Self::Create { .. } | Self::Start(_) | Self::Revive(_))
+    }
+
+    /// What a report says while this step is under way.
+    pub(super) fn call(&self, template: Option<&Template>) -> Option<Call> {
+        let has_hook = template.is_some_and(|template| !template.post_start.is_empty());
+        Some(match self {
+            Self::Pull | Self::Wait => return None,
+            Self::Create { .. } => Call::Create,
+            Self::Rename(_) => Call::Rename,
+            Self::Start(_) | Self::Revive(_) if has_hook => Call::PostStart,
+            Self::Start(_) | Self::Revive(_) => Call::Start,
+            Self::Stop(_) => Call::Stop,
+            Self::Remove { .. } | Self::RemoveStray(_) | Self::RemoveForMove(..) => Call::Remove,
+        })
     }
 }
 

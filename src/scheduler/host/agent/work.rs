@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base::time;
 use fleet_types::limits::ERROR_CHARS_MAX;
+use fleet_types::reasons::{Call, DataHold, Hold};
 use fleet_types::template::Template;
 use fleet_types::{Assignment, FailedHook, Instance};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
@@ -58,6 +59,9 @@ struct Memory {
     is_busy: bool,
     /// Whether the call that is under way is a start.
     is_starting: bool,
+    /// What that call is, and whether the steps of `pre_start` come first.
+    call: Option<Call>,
+    runs_pre_start: bool,
     /// Whether it is no part of the order, so that its result doesn't count.
     is_aside: bool,
     /// What the last such call was about.
@@ -155,8 +159,8 @@ impl<R: Runtime> Work<R> {
         }
     }
 
-    /// Whether a call for this key may begin. A new order doesn't wait for the pause of the last one.
-    pub(super) fn is_free(&mut self, key: &Key, order: u64) -> bool {
+    /// Notes the present order of a key. A new order doesn't wait for the pause of the last one, and doesn't get its errors.
+    pub(super) fn note_order(&mut self, key: &Key, order: u64) {
         let memory = self.memory.entry(key.clone()).or_default();
         memory.is_seen = true;
         if std::mem::replace(&mut memory.order, order) != order {
@@ -166,8 +170,35 @@ impl<R: Runtime> Work<R> {
             memory.pre_start = None;
             memory.has_passed_pre_start = Arc::default();
         }
-        let has_given_up = matches!(memory.error, Some(RuntimeError::PreStart(_)));
-        !memory.has_call() && !has_given_up && memory.retry_at.is_none_or(|at| at <= time::now())
+    }
+
+    /// Whether a call for this key may begin.
+    pub(super) fn is_free(&self, key: &Key) -> bool {
+        self.memory.get(key).is_none_or(|memory| {
+            let has_given_up = matches!(memory.error, Some(RuntimeError::PreStart(_)));
+            !memory.has_call()
+                && !has_given_up
+                && memory.retry_at.is_none_or(|at| at <= time::now())
+        })
+    }
+
+    /// The call or the pause that the order of a key waits for.
+    pub(super) fn hold(&self, key: &Key) -> Option<Hold> {
+        let memory = self.memory.get(key)?;
+        if memory.error == Some(RuntimeError::DataClosed) {
+            return Some(Hold::Data(DataHold::Closed));
+        }
+        if memory.is_fencing {
+            return Some(Hold::Call(Call::Stop));
+        }
+        if !memory.is_busy {
+            return memory.error.is_some().then_some(Hold::Retry);
+        }
+
+        // One task runs the steps of `pre_start` and then the start.
+        let is_before_start =
+            memory.runs_pre_start && !memory.has_passed_pre_start.load(Ordering::Relaxed);
+        if is_before_start { Some(Hold::Call(Call::PreStart)) } else { memory.call.map(Hold::Call) }
     }
 
     /// Whether a step of the order is under way.
@@ -292,7 +323,7 @@ impl<R: Runtime> Work<R> {
         all.flatten().filter(|at| *at > after).min()
     }
 
-    /// Forgets the keys of a project that [`Self::is_free`] was not asked for since the last call.
+    /// Forgets the keys of a project that [`Self::note_order`] was not called for since the last call.
     pub(super) fn forget_unseen(&mut self, project: &str) {
         let is_unseen = |_: &Key, memory: &mut Memory| {
             !std::mem::take(&mut memory.is_seen) && !memory.has_call()
@@ -366,6 +397,8 @@ impl<R: Runtime> Work<R> {
         let (post_start, is_left) = oneshot::channel();
         let memory = self.memory.entry(key.clone()).or_default();
         memory.is_starting = matches!(step, Step::Start(_));
+        memory.call = step.call(with.as_ref().map(|(_, template)| &**template));
+        memory.runs_pre_start = runs_pre_start && memory.is_starting;
         memory.pre_start = Some(sender);
         memory.post_start = Some(post_start);
         memory.stopping = if let Step::Stop(id) = &step { Some(id.clone()) } else { None };
@@ -624,7 +657,7 @@ mod tests {
 
         let mut work = Work::new(Arc::new(engine));
         let key = Key::new("shop", "db");
-        assert!(work.is_free(&key, 1));
+        work.note_order(&key, 1);
         let input = StepInput { with: with.clone(), ..StepInput::default() };
         work.start(key.clone(), Step::Create { predecessor: None }, input);
         let id = after(&mut work, MOMENT).await.report.id;
@@ -670,10 +703,11 @@ mod tests {
     async fn only_a_later_order_ends_the_wait_for_post_start() {
         let (mut work, key) = starting().await;
         for (order, expected) in [(1, false), (2, true)] {
-            assert!(!work.is_free(&key, order));
+            work.note_order(&key, order);
+            assert!(!work.is_free(&key));
             work.leave_post_start(&key);
             after(&mut work, MOMENT).await;
-            assert_eq!(work.is_free(&key, order), expected);
+            assert_eq!(work.is_free(&key), expected);
         }
     }
 
