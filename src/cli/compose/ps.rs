@@ -6,7 +6,7 @@ use anyhow::Result;
 use cli_base::columns::{row, shown, table};
 use cli_base::console::{Console, DONE};
 use fleet_types::api::{ContainerView, ProjectView};
-use fleet_types::{Phase, Trouble, Wanted};
+use fleet_types::{Phase, Wanted};
 
 use super::container_fields::{Fields, needs_engines, summaries};
 use super::containers::{Selection, service_of, view_or_empty};
@@ -184,7 +184,7 @@ pub(super) fn is_wanted(container: &ContainerView) -> bool {
     instance.wanted.is_active() && !is_over
         || is_stranded
         || report.phase.is_alive()
-        || instance.wanted == Wanted::Run && Trouble::of(instance, report).is_some()
+        || instance.wanted == Wanted::Run && container.placed().diagnosis().is_failing()
 }
 
 /// Docker's state of a container.

@@ -10,7 +10,8 @@
 //!
 //! An [`Assignment`] has an [`Instance`] for each container, and a [`Status`] answers it with a [`Report`].
 //! [`State`] is all records at one moment, decoded. Everything that a user sees follows from it: [`api`],
-//! [`overview`], [`Summary`]. [`outcome`] has the rules by which a command succeeds or fails.
+//! [`overview`], [`Summary`]. [`diagnosis`] says why a container doesn't run, and [`reasons`] has the stored reasons.
+//! [`outcome`] has the rules by which a command succeeds or fails.
 //!
 //! Start reading at `records`, which lists the keys with their writers and readers.
 //!
@@ -28,6 +29,7 @@ pub mod confinement;
 mod copy_problems;
 mod cron;
 pub mod deployed_secrets;
+pub mod diagnosis;
 pub mod etcd;
 mod features;
 pub mod images;

@@ -177,6 +177,11 @@ impl State {
         }
     }
 
+    /// What a host has failed to do for a project, if that concerns no single container.
+    pub fn host_error(&self, project: &str, host: &str) -> Option<&str> {
+        self.statuses.get(project)?.get(host)?.error.as_deref()
+    }
+
     /// [`Self::standing`] of one machine. It is removed if a later one has its name.
     pub fn standing_of(&self, machine: &Machine) -> Standing {
         let is_same = self.hosts.get(&machine.name).is_some_and(|host| host.id == machine.id);

@@ -90,19 +90,10 @@ impl ContainerView {
 impl ProjectView {
     /// What keeps a container from running or moving, or else why it is on its host.
     pub fn reason(&self, container: &ContainerView) -> String {
-        let (progress, instance) = (&self.progress, &container.instance);
-        let waiting = || {
-            let what =
-                progress.waiting.get(&instance.service).map(|what| format!("waits for {what}"));
-            what.or_else(|| progress.blocked.get(&instance.service).map(ToString::to_string))
-        };
-        let why = container
-            .report
-            .error
-            .clone()
-            .or_else(|| progress.stuck.get(&container.name).map(ToString::to_string));
-        let why = why.or_else(|| container.report.hold.as_ref().map(ToString::to_string));
-        why.or_else(waiting).unwrap_or_else(|| instance.history.reason.to_string())
+        match self.placed(container).diagnosis().wait {
+            Some(wait) => wait.to_string(),
+            None => container.instance.history.reason.to_string(),
+        }
     }
 
     /// The published ports, with a host's address in place of "all addresses": that of the home host for the

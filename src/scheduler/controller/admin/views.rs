@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{Raw, Stored};
-use fleet_types::api::{ContainerView, FleetView, HostView, ProjectView};
+use fleet_types::api::{FleetView, HostView, ProjectView};
 use fleet_types::saved_logs::LogSources;
 use fleet_types::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
@@ -31,22 +31,14 @@ pub(crate) fn project(state: &State, name: &str, index: u64) -> Option<ProjectVi
     let mut view = outline(state, name, index)?;
     view.unreachable = unreachable(state, name, &view.project);
     view.names = ingress::names(state, Some(name));
-    for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
-        let status = state.statuses.get(name).and_then(|all| all.get(host));
-        let address = state.hosts.get(host).map_or_default(|record| record.address.as_str());
-        let is_host_up = state.standing(host) == Standing::Up;
-        view.errors.extend(
-            status.and_then(|status| status.error.clone()).map(|error| (host.clone(), error)),
-        );
-        view.containers.extend(assignment.instances.iter().map(|(name, instance)| ContainerView {
-            name: name.clone(),
-            host: host.clone(),
-            address: address.to_owned(),
-            is_host_up,
-            instance: instance.clone(),
-            report: status.and_then(|status| status.reports.get(name)).cloned().unwrap_or_default(),
-        }));
+    for host in state.assignments.get(name).into_iter().flat_map(BTreeMap::keys) {
+        if let Some(error) = state.host_error(name, host) {
+            view.errors.insert(host.clone(), error.to_owned());
+        }
     }
+
+    view.containers =
+        state.containers(name).map(|container| state.container_view(&container)).collect();
     view.containers.sort_by(|one, other| {
         let (one, other) = (&one.instance, &other.instance);
         (&one.service, one.number).cmp(&(&other.service, other.number))
