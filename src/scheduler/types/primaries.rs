@@ -2,38 +2,37 @@
 
 use std::cmp::Reverse;
 
+use crate::diagnosis::Placed;
 use crate::problem::Problem;
 use crate::records::{Goal, Role, Wanted};
-use crate::state::{Standing, State};
+use crate::state::State;
 
 /// The names of the primaries of a service on hosts that are up. The first one gets the connections.
-pub fn primaries<'a>(state: &'a State, project: &str, service: &str) -> Vec<&'a str> {
+pub fn primaries<'a>(state: &'a State, project: &'a str, service: &str) -> Vec<&'a str> {
     let mut found = Vec::new();
-    let assignments = state.assignments.get(project).into_iter().flatten();
-    for (host, assignment) in assignments.filter(|(host, _)| state.standing(host) == Standing::Up) {
-        let copies = assignment.instances.iter().filter(|(_, copy)| copy.service == service);
-        found.extend(copies.filter_map(|(name, _)| {
-            match state.statuses.get(project)?.get(host)?.reports.get(name)?.role? {
-                Role::Primary { term } => Some((Reverse(term), name.as_str())),
-                Role::Replica => None,
-            }
-        }));
+    for replica in reachable(state, project, service) {
+        if let Some(Role::Primary { term }) = replica.report.role {
+            found.push((Reverse(term), replica.name));
+        }
     }
     found.sort_unstable();
     found.into_iter().map(|(_, name)| name).collect()
 }
 
 /// A former primary on a host that is up, which passes the check although it is superseded.
-fn claimant<'a>(state: &'a State, project: &str, service: &str) -> Option<&'a str> {
-    let mut statuses = state.statuses.get(project)?.iter();
-    statuses.find_map(|(host, status)| {
-        let assignment = state.assignments.get(project)?.get(host)?;
-        let (name, _) = status.reports.iter().find(|(name, report)| {
-            let copy = assignment.instances.get(*name);
-            report.claims_primary && copy.is_some_and(|copy| copy.service == service)
-        })?;
-        (state.standing(host) == Standing::Up).then_some(name.as_str())
-    })
+fn claimant<'a>(state: &'a State, project: &'a str, service: &str) -> Option<&'a str> {
+    let found = reachable(state, project, service).find(|replica| replica.report.claims_primary);
+    found.map(|replica| replica.name)
+}
+
+fn reachable<'a>(
+    state: &'a State,
+    project: &'a str,
+    service: &str,
+) -> impl Iterator<Item = Placed<'a>> {
+    state
+        .containers(project)
+        .filter(move |container| container.is_host_up() && container.instance.service == service)
 }
 
 /// The problem of a service that should have one primary, and has none or several.

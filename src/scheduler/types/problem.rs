@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use units::size;
 
+use crate::diagnosis::{Fault, Placed};
 use crate::ingress::{Reach, RecordState, RecordView};
 use crate::limits::LOSS_STEP;
-use crate::reasons::{Explanation, Sentence, Trouble};
+use crate::reasons::{Explanation, Hold, Sentence, Trouble};
 use crate::sample::Disk;
 use crate::standby::{Condition, moment};
 use crate::volumes::Kind;
@@ -41,6 +42,8 @@ pub enum Problem {
     HostDown { project: String, container: String, host: String },
     /// A container waits for its host, only because the volume of a plugin lacks `x-shared`.
     PluginHostDown { project: String, container: String, host: String, volume: String },
+    /// A host could start a container, and doesn't.
+    HeldBack { project: String, container: String, host: String, hold: Hold },
     /// A user has paused a container.
     Paused { project: String, container: String, host: String },
     /// A read-only path was replaced under the mount of a container.
@@ -148,6 +151,24 @@ pub enum IngressProblem {
 }
 
 impl Problem {
+    /// The fault of a container as a problem of the fleet.
+    pub fn of(placed: &Placed<'_>, fault: Fault<'_>) -> Self {
+        let project = placed.project.to_owned();
+        let container = placed.name.to_owned();
+        let host = placed.host.to_owned();
+        match fault {
+            Fault::HostDown { .. } => Self::HostDown { project, container, host },
+            Fault::HeldBack(hold) => {
+                Self::HeldBack { project, container, host, hold: hold.clone() }
+            }
+            Fault::Paused => Self::Paused { project, container, host },
+            Fault::Trouble(trouble) => {
+                let is_out_of_memory = placed.report.is_out_of_memory;
+                Self::Container { project, container, host, trouble, is_out_of_memory }
+            }
+        }
+    }
+
     /// The project whose page has the details.
     pub fn project(&self) -> Option<&str> {
         match self {
@@ -157,6 +178,7 @@ impl Problem {
             | Self::Misplaced { project, .. }
             | Self::HostDown { project, .. }
             | Self::PluginHostDown { project, .. }
+            | Self::HeldBack { project, .. }
             | Self::Paused { project, .. }
             | Self::PathReplaced { project, .. }
             | Self::NotListening { project, .. }
@@ -208,6 +230,7 @@ impl Problem {
         match self {
             Self::HostDown { container, .. }
             | Self::PluginHostDown { container, .. }
+            | Self::HeldBack { container, .. }
             | Self::Container { container, .. } => Some(container),
             _ => None,
         }
@@ -258,6 +281,9 @@ impl fmt::Display for Problem {
             ),
             Self::HostDown { container, host, .. } => {
                 write!(f, "{container} waits for its host {host}")
+            }
+            Self::HeldBack { container, host, hold, .. } => {
+                write!(f, "{container} on {host} {hold}")
             }
             Self::Paused { container, host, .. } => {
                 write!(

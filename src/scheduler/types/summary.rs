@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::diagnosis::{Fault, Placed};
 use crate::limits::MANY_SILENT_HOSTS;
 use crate::outcome::LastDeployment;
 use crate::problem::Problem;
 use crate::reasons::Trouble;
-use crate::records::{Goal, Health, Instance, Phase, Progress, Report, Service, Wanted};
+use crate::records::{Goal, Health, Phase, Progress, Service, Wanted};
 use crate::standby::{self, StandbyLine};
 use crate::state::{Standing, State};
 use crate::usage::Usage;
@@ -139,71 +140,49 @@ impl Summary {
     }
 
     fn add_containers(&mut self, state: &State, project: &str, problems: &mut Vec<Problem>) {
-        let (none, absent) = (BTreeMap::new(), Report::default());
         for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
-            let status = state.statuses.get(project).and_then(|all| all.get(host));
-            let reports = status.map_or(&none, |status| &status.reports);
-            let is_up = state.standing(host) == Standing::Up;
-            if let Some(error) = status.and_then(|status| status.error.clone()) {
+            if let Some(error) = state.host_error(project, host) {
+                let error = error.to_owned();
                 problems.push(Problem::HostError {
                     project: project.into(),
-                    host: host.into(),
+                    host: host.clone(),
                     error,
                 });
             }
-            for (name, instance) in &assignment.instances {
-                let report = reports.get(name).unwrap_or(&absent);
-                self.running += usize::from(is_up && report.phase == Phase::Running);
-                if is_up && report.phase == Phase::Paused && problems.len() < PROBLEMS_MAX {
-                    let (container, host) = (name.clone(), host.clone());
-                    problems.push(Problem::Paused { project: project.into(), container, host });
+
+            for container in state.join(project, host, assignment) {
+                self.running +=
+                    usize::from(container.is_host_up() && container.report.phase == Phase::Running);
+                let Some(fault) = container.diagnosis().fault else { continue };
+                match fault {
+                    Fault::HostDown { is_missed: false } => continue,
+                    Fault::HostDown { is_missed: true } => self.unplaced += 1,
+                    Fault::Trouble(Trouble::Restarting) => self.restarting += 1,
+                    Fault::Trouble(_) | Fault::HeldBack(_) => self.failing += 1,
+                    Fault::Paused => {}
                 }
-                let (figure, trouble) = match Trouble::of(instance, report) {
-                    _ if !is_up && is_missed(state, project, instance) => {
-                        (&mut self.unplaced, None)
-                    }
-                    trouble @ Some(Trouble::Restarting) if is_up => (&mut self.restarting, trouble),
-                    trouble @ Some(_) if is_up || instance.wanted == Wanted::Keep => {
-                        (&mut self.failing, trouble)
-                    }
-                    _ => continue,
-                };
-                *figure += 1;
-                if problems.len() >= PROBLEMS_MAX {
-                    continue;
+                if problems.len() < PROBLEMS_MAX {
+                    problems.push(with_advice(&container, fault));
                 }
-                let (project, container, host) = (project.to_owned(), name.clone(), host.clone());
-                let is_out_of_memory = report.is_out_of_memory;
-                problems.push(match trouble {
-                    Some(trouble) => {
-                        Problem::Container { project, container, host, trouble, is_out_of_memory }
-                    }
-                    None => match plugin_volume(state, &project, &instance.service) {
-                        Some(volume) => {
-                            Problem::PluginHostDown { project, container, host, volume }
-                        }
-                        None => Problem::HostDown { project, container, host },
-                    },
-                });
             }
         }
     }
 }
 
-/// Whether a container should run. One that was stopped for a transfer gets no order to start while its host is down.
-fn is_missed(state: &State, project: &str, instance: &Instance) -> bool {
-    let record = state.projects.get(project);
-    let service = record.and_then(|record| record.services.get(&instance.service));
-    instance.wanted == Wanted::Run
-        || instance.wanted == Wanted::Stop
-            && instance.history.resumes
-            && service.is_some_and(|service| service.goal == Goal::Running)
+/// The problem of a container, with the remedy if `x-shared` would have let it fail over.
+fn with_advice(placed: &Placed<'_>, fault: Fault<'_>) -> Problem {
+    match (Problem::of(placed, fault), plugin_volume(placed)) {
+        (Problem::HostDown { project, container, host }, Some(volume)) => {
+            Problem::PluginHostDown { project, container, host, volume }
+        }
+        (problem, _) => problem,
+    }
 }
 
 /// A volume of a plugin, if only such volumes tie the service to its host.
-fn plugin_volume(state: &State, project: &str, service: &str) -> Option<String> {
-    let project = state.projects.get(project)?;
-    let service = project.services.get(service)?;
+fn plugin_volume(container: &Placed<'_>) -> Option<String> {
+    let project = container.record;
+    let service = project.services.get(&container.instance.service)?;
     let placement = &service.placement;
     let has_other_ties = service.is_global
         || service.has_copy_volumes()
@@ -277,30 +256,34 @@ fn full_disks(state: &State) -> impl Iterator<Item = Problem> {
 /// checked may take its time.
 pub fn refused_routes(state: &State, project: &str) -> Vec<Problem> {
     let mut found = BTreeMap::new();
-    let statuses = state.statuses.get(project).into_iter().flatten();
-    for (host, status) in statuses.filter(|(host, _)| state.standing(host) == Standing::Up) {
-        for (name, report) in &status.reports {
-            let refused = report.closed_route_ports().filter_map(|port| {
-                let instance = state.assignments.get(project)?.get(host)?.instances.get(name)?;
-                let service = state.projects.get(project)?.services.get(&instance.service)?;
-                let is_started = instance.wanted == Wanted::Run
-                    && instance.rollout_status(report).is_none()
-                    && report.health.is_none_or(|health| health == Health::Healthy);
-                service.routes.iter().find(|route| is_started && route.needed_port() == Some(port))
+    for container in state.containers(project).filter(Placed::is_host_up) {
+        let Placed { name, host, instance, report, record, .. } = container;
+        let is_started = instance.wanted == Wanted::Run
+            && container.rollout_status().is_none()
+            && report.health.is_none_or(|health| health == Health::Healthy);
+        if !is_started {
+            continue;
+        }
+
+        for port in report.closed_route_ports() {
+            let mut routes = record
+                .services
+                .get(&instance.service)
+                .into_iter()
+                .flat_map(|service| &service.routes);
+            let Some(route) = routes.find(|route| route.needed_port() == Some(port)) else {
+                continue;
+            };
+            found.entry(route.url()).or_insert_with(|| Problem::RouteRefused {
+                project: project.to_owned(),
+                url: route.url(),
+                container: name.to_owned(),
+                host: host.to_owned(),
+                port: route.port,
             });
-            for route in refused {
-                found.entry(route.url()).or_insert((name.clone(), host.clone(), route.port));
-            }
         }
     }
-    let problem = |(url, (container, host, port))| Problem::RouteRefused {
-        project: project.to_owned(),
-        url,
-        container,
-        host,
-        port,
-    };
-    found.into_iter().map(problem).collect()
+    found.into_values().collect()
 }
 
 /// What the planner and the controller could not do for a project.
