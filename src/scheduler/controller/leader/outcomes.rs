@@ -11,10 +11,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fleet_types::outcome::{
-    Expectation, Observation, ObservedContainer, Outcome, OutcomeTracker, Unreachable,
-};
-use fleet_types::{Assignment, Project, Report, Standing, State};
+use fleet_types::diagnosis::Placed;
+use fleet_types::outcome::{Expectation, Observation, Outcome, OutcomeTracker, Unreachable};
+use fleet_types::{Assignment, Project, State};
 use planner::Plan;
 use tokio::time::Instant;
 
@@ -59,9 +58,9 @@ impl Outcomes {
                 (OutcomeTracker::resume(expectation, waited), now)
             }
         };
-        let (absent, elapsed) = (Report::default(), now - began);
+        let elapsed = now - began;
         let unreachable = unreachable(state, &plan.project, project);
-        let seen = after_plan(state, plan, project, (&absent, &unreachable));
+        let seen = after_plan(state, plan, project, &unreachable);
         if elapsed.is_zero() && tracker.expectation().needs_health {
             tracker.note_earlier_runs(&seen, base::time::wall_millis());
         }
@@ -113,7 +112,7 @@ fn after_plan<'a>(
     state: &'a State,
     plan: &'a Plan,
     project: &'a Project,
-    (absent, unreachable): (&'a Report, &'a Unreachable),
+    unreachable: &'a Unreachable,
 ) -> Observation<'a> {
     let (progress, host_errors, containers) = (&plan.progress, Vec::new(), Vec::new());
     let mut seen = Observation { project, progress, host_errors, containers, unreachable };
@@ -122,15 +121,15 @@ fn after_plan<'a>(
     // An empty assignment is deleted.
     let planned = plan.assignments.iter().filter(|(_, new)| **new != Assignment::default());
     for (host, assignment) in unchanged.chain(planned) {
-        let status = state.statuses.get(&plan.project).and_then(|all| all.get(host));
-        let is_host_up = state.standing(host) == Standing::Up;
-        if let Some(error) = status.and_then(|status| status.error.as_deref()) {
+        if let Some(error) = state.host_error(&plan.project, host) {
             seen.host_errors.push((host, error));
         }
-        for (name, instance) in &assignment.instances {
-            let report = status.and_then(|status| status.reports.get(name)).unwrap_or(absent);
-            seen.containers.push(ObservedContainer { name, host, is_host_up, instance, report });
-        }
+        let containers = state.join(&plan.project, host, assignment);
+        seen.containers.extend(containers.map(|container| Placed {
+            record: project,
+            progress,
+            ..container
+        }));
     }
     seen
 }
@@ -138,7 +137,7 @@ fn after_plan<'a>(
 #[cfg(test)]
 mod tests {
     use fleet_types::outcome::{DeploymentState, Obstacle};
-    use fleet_types::{Health, Instance, Phase, Progress, Version, Wanted};
+    use fleet_types::{Health, Instance, Phase, Progress, Report, Version, Wanted};
 
     use super::*;
 

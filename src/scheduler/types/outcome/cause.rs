@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::expectation::Expectation;
-use super::observation::{Observation, ObservedContainer};
+use super::observation::Observation;
 use super::obstacle::Obstacle;
-use crate::reasons::Trouble;
+use crate::diagnosis::Placed;
 
 /// How well an obstacle explains a failure. The best comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,9 +148,8 @@ impl Observation<'_> {
     }
 }
 
-fn is_failing(container: &ObservedContainer<'_>) -> bool {
-    if !container.is_host_up && container.instance.wanted.is_active() {
-        return true;
-    }
-    Trouble::of(container.instance, container.report).is_some()
+fn is_failing(container: &Placed<'_>) -> bool {
+    // A container that has yet to start is not missed, but its dependents wait for it.
+    let is_stranded = !container.is_host_up() && container.instance.wanted.is_active();
+    is_stranded || container.diagnosis().is_failing()
 }

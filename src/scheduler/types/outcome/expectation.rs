@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::observation::{Observation, ObservedContainer};
+use super::observation::Observation;
 use super::obstacle::Obstacle;
 use super::patience::{Obstacles, Patience};
 use crate::api::Change;
+use crate::diagnosis::{Fault, Placed};
 use crate::reasons::Trouble;
 use crate::records::{
     Condition, Goal, Health, Instance, Phase, Progress, Project, RolloutStatus, Service, Setback,
@@ -136,7 +137,7 @@ impl Expectation {
     pub(super) fn containers<'a>(
         &'a self,
         seen: &'a Observation<'_>,
-    ) -> impl Iterator<Item = &'a ObservedContainer<'a>> {
+    ) -> impl Iterator<Item = &'a Placed<'a>> {
         seen.containers.iter().filter(|container| self.waits_for(seen.project, container.instance))
     }
 
@@ -149,13 +150,13 @@ impl Expectation {
     pub(super) fn unready<'a>(
         &'a self,
         seen: &'a Observation<'_>,
-    ) -> impl Iterator<Item = &'a ObservedContainer<'a>> {
+    ) -> impl Iterator<Item = &'a Placed<'a>> {
         let awaited = self.awaited(seen.project);
         self.containers(seen).filter(move |container| {
-            let ObservedContainer { is_host_up, instance, report, .. } = **container;
+            let Placed { instance, report, .. } = **container;
             let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
             let is_ready = match awaited.get(instance.service.as_str()) {
-                _ if !is_host_up || instance.wanted != Wanted::Run => true,
+                _ if !container.is_host_up() || instance.wanted != Wanted::Run => true,
                 Some(true) => !report.phase.is_alive(),
                 Some(false) => {
                     !report.phase.is_alive() || report.phase == Phase::Running && is_healthy
@@ -170,11 +171,6 @@ impl Expectation {
     fn is_busy(&self, seen: &Observation<'_>) -> bool {
         let busy = &seen.progress.busy_services;
         let is_own = self.services.is_empty() || busy.iter().any(|name| self.concerns(name));
-        let has_work = |container: &ObservedContainer<'_>| {
-            let ObservedContainer { is_host_up, instance, report, .. } = *container;
-            let is_open = instance.wanted != Wanted::Keep && report.order != instance.order;
-            is_host_up && (is_open || matches!(instance.wanted, Wanted::Remove | Wanted::Purge))
-        };
         seen.project.is_ending
             || seen.progress.is_busy && is_own
             || self.containers(seen).any(has_work)
@@ -186,9 +182,10 @@ impl Expectation {
             return all;
         }
         for (name, sent) in &self.templates {
-            let is_replaced =
-                |service: &Service| service.template != *sent && self.setback(service).is_none();
-            if project.services.get(name).is_none_or(is_replaced) {
+            let service = project.services.get(name);
+            if service
+                .is_none_or(|service| service.template != *sent && self.setback(service).is_none())
+            {
                 all.insert((Obstacle::Superseded { service: name.clone() }, Patience::None));
             }
         }
@@ -202,7 +199,7 @@ impl Expectation {
         let is_idle = !progress.is_busy || !project.is_ending && !self.is_busy(seen);
         let awaited = self.awaited(project);
         all.extend(self.containers(seen).filter_map(|container| {
-            if container.is_host_up {
+            if container.is_host_up() {
                 let must_end = awaited.get(container.instance.service.as_str()).copied();
                 self.of_container(container, must_end, is_idle)
             } else {
@@ -228,16 +225,21 @@ impl Expectation {
     /// The obstacle of a container whose host is up. `must_end` is its service's entry in [`Awaited`].
     fn of_container(
         &self,
-        container: &ObservedContainer<'_>,
+        container: &Placed<'_>,
         must_end: Option<bool>,
         is_idle: bool,
     ) -> Option<(Obstacle, Patience)> {
-        let ObservedContainer { name, host, instance, report, .. } = *container;
+        let Placed { name, host, instance, report, .. } = *container;
         let must_work = self.needs_health || must_end.is_some();
-        // A migration may have the health check of the application's image, which it never passes.
-        let counts = |trouble: &Trouble| must_end != Some(true) || *trouble != Trouble::Unhealthy;
-        let Some(trouble) = Trouble::of(instance, report).filter(counts) else {
-            let is_paused = report.phase == Phase::Paused && report.order == instance.order;
+        let fault = container.diagnosis().fault;
+        let trouble = match fault {
+            // A migration may have the health check of the application's image, which it never passes.
+            Some(Fault::Trouble(Trouble::Unhealthy)) if must_end == Some(true) => None,
+            Some(Fault::Trouble(ref trouble)) => Some(trouble.clone()),
+            _ => None,
+        };
+        let Some(trouble) = trouble else {
+            let is_paused = fault == Some(Fault::Paused) && report.order == instance.order;
             // A dependent would wait for a paused container for ever, so the planner need not be idle.
             let is_halted = is_paused || is_idle && instance.wanted == Wanted::Stop;
             let patience = if is_idle { Patience::None } else { Patience::Remedy };
@@ -245,6 +247,7 @@ impl Expectation {
                 (Obstacle::Halted { container: name.into(), host: host.into() }, patience)
             });
         };
+
         let is_new = is_idle || instance.basis.revision >= self.revision;
         // While a container is checked for a rollout, the planner decides what follows from its failure.
         let patience = match (&trouble, instance.rollout_status(report)) {
@@ -305,15 +308,9 @@ impl Expectation {
             let mut copies = seen
                 .containers
                 .iter()
-                .filter(|copy| copy.is_host_up && copy.instance.service == *name)
+                .filter(|copy| copy.is_host_up() && copy.instance.service == *name)
                 .peekable();
-            let is_replica = |copy: &ObservedContainer<'_>| {
-                copy.report.phase == Phase::Running
-                    && copy.report.health != Some(Health::Starting)
-                    && !copy.report.is_primary()
-                    || copy.report.phase == Phase::Exited
-            };
-            if copies.peek().is_some() && copies.all(is_replica) {
+            if copies.peek().is_some() && copies.all(is_no_primary) {
                 all.insert((Obstacle::NoPrimary { service: name.clone() }, Patience::Election));
             }
         }
@@ -348,25 +345,43 @@ impl Expectation {
             }
         }
         failed.retain(|_, services| services.iter().any(|name| self.concerns(name)));
-        let obstacle = |((why, has_gone_on), services)| {
-            let kept = project.history.last().map_or_default(|last| last.kept.clone());
-            Obstacle::UpdateFailed { services, why, has_gone_on, kept }
-        };
-        failed.into_iter().map(obstacle).collect()
+
+        let kept = project.history.last().map_or_default(|last| last.kept.clone());
+        let obstacles = failed.into_iter().map(|((why, has_gone_on), services)| {
+            Obstacle::UpdateFailed { services, why, has_gone_on, kept: kept.clone() }
+        });
+        obstacles.collect()
     }
+}
+
+/// Whether a replica has had its chance to become the primary, and is not.
+fn is_no_primary(replica: &Placed<'_>) -> bool {
+    let report = replica.report;
+    report.phase == Phase::Running
+        && report.health != Some(Health::Starting)
+        && !report.is_primary()
+        || report.phase == Phase::Exited
+}
+
+/// Whether a host that is up has yet to carry out the order of a container.
+fn has_work(container: &Placed<'_>) -> bool {
+    let is_removed = matches!(container.instance.wanted, Wanted::Remove | Wanted::Purge);
+    container.is_host_up() && (!container.is_order_done() || is_removed)
 }
 
 /// The obstacle of a container whose host is down.
 fn of_missing_host(
     seen: &Observation<'_>,
-    container: &ObservedContainer<'_>,
+    container: &Placed<'_>,
     is_idle: bool,
 ) -> Option<(Obstacle, Patience)> {
-    let ObservedContainer { name, host, instance, report, .. } = *container;
+    let Placed { name, host, instance, report, .. } = *container;
     let service = seen.project.services.get(&instance.service);
     // A global service is complete without the hosts that are down.
-    let is_excused = service.is_some_and(|own| own.is_global) && !instance.wanted.is_leaving();
-    let needs_host = instance.wanted.is_active()
+    let is_excused =
+        service.is_some_and(|service| service.is_global) && !instance.wanted.is_leaving();
+    let needs_host = container.diagnosis().fault == Some(Fault::HostDown { is_missed: true })
+        || instance.wanted.is_active()
         || instance.wanted.is_leaving()
         || report.order != instance.order;
     if !is_idle || is_excused || !needs_host {

@@ -38,7 +38,7 @@ mod tracker;
 mod unreachable;
 
 pub use expectation::Expectation;
-pub use observation::{Observation, ObservedContainer};
+pub use observation::Observation;
 pub use obstacle::Obstacle;
 pub(crate) use stored::readable_outcome;
 pub use stored::{DeploymentState, LastDeployment, StoredOutcome};

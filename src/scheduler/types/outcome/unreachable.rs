@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;
-use super::observation::{Observation, ObservedContainer};
+use super::observation::Observation;
 use super::obstacle::Obstacle;
 use super::patience::{Obstacles, Patience};
+use crate::diagnosis::Placed;
 use crate::records::{Health, Wanted};
 
 /// What hosts report about the ways to a project's services. A server derives it from the records for each use.
@@ -101,10 +102,10 @@ impl Expectation {
 }
 
 /// The obstacle of a copy that is not known to listen on the port of a route.
-fn of_copy(seen: &Observation<'_>, copy: &ObservedContainer<'_>) -> Option<(Obstacle, Patience)> {
-    let ObservedContainer { name, host, is_host_up, instance, report } = *copy;
+fn of_copy(seen: &Observation<'_>, copy: &Placed<'_>) -> Option<(Obstacle, Patience)> {
+    let Placed { name, host, instance, report, .. } = *copy;
     let service = seen.project.services.get(&instance.service)?;
-    let is_started = is_host_up
+    let is_started = copy.is_host_up()
         && instance.wanted == Wanted::Run
         && instance.order == report.order
         && instance.spec.template == service.template
