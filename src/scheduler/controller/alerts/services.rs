@@ -1,6 +1,6 @@
 //! Finds what is wrong with the services of projects (pure).
 //!
-//! - `too_few_copies` counts a replica that has no host, waits for its host or for a failed dependency, can't start, is unhealthy, or
+//! - `too_few_copies` counts a replica that has no host, waits for its host or for a failed dependency, can't start, is held back by its host, is unhealthy, or
 //!   stays down despite its `restart` policy. A replica that is being pulled, started, updated or moved doesn't count, however long
 //!   that takes.
 //! - `no_primary` gives a service that is starting two minutes. `two_primaries` counts only replicas on hosts that are up.
@@ -15,10 +15,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use fleet_types::diagnosis::{Fault, Placed};
 use fleet_types::outcome::{DeploymentState, LastDeployment};
 use fleet_types::{
-    Goal, Health, Instance, Phase, Problem, Project, Report, Service, Standing, State, Trouble,
-    Wanted, primary_problem,
+    Goal, Health, Phase, Problem, Project, Service, Standing, State, Trouble, Wanted,
+    primary_problem,
 };
 
 use super::cause::Cause;
@@ -36,49 +37,35 @@ const NEWS_SECONDS: u64 = 60;
 /// So many restarts in a row are a crash loop.
 const RESTARTS_MAX: u32 = 3;
 
-/// A container with its host.
-#[derive(Clone, Copy)]
-struct Placed<'a> {
-    project: &'a str,
-    name: &'a str,
-    host: &'a str,
-    /// Whether its host is up, or only its agent has just been stopped.
-    is_reachable: bool,
-    instance: &'a Instance,
-    report: &'a Report,
+/// Running out of memory has its own alert, so this cause doesn't mention it.
+fn cause(container: &Placed<'_>, fault: Fault<'_>) -> Cause<'static> {
+    let mut problem = Problem::of(container, fault);
+    if let Problem::Container { is_out_of_memory, .. } = &mut problem {
+        *is_out_of_memory = false;
+    }
+    Cause::Problem(problem)
 }
 
-impl Placed<'_> {
-    fn trouble(&self) -> Option<Trouble> {
-        Trouble::of(self.instance, self.report)
-    }
+/// Whether a replica does its work, has done it, or has a predecessor that does.
+fn counts(replica: &Placed<'_>) -> bool {
+    let Placed { instance, report, .. } = *replica;
+    let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
+    let runs = report.phase == Phase::Running && is_healthy;
+    instance.wanted == Wanted::Keep
+        || replica.is_host_up() && (runs || instance.rollout.predecessor.is_some())
+}
 
-    /// Running out of memory has its own alert, so this cause doesn't mention it.
-    fn cause(&self, trouble: Trouble) -> Cause<'static> {
-        let (project, container, host) = (self.project.into(), self.name.into(), self.host.into());
-        let is_out_of_memory = false;
-        Cause::Problem(Problem::Container { project, container, host, trouble, is_out_of_memory })
+/// Why a replica will not work by itself. A crash loop has its own alert, and a pause is what a user has asked for.
+fn obstacle(replica: &Placed<'_>) -> Option<Cause<'static>> {
+    match replica.diagnosis().fault? {
+        Fault::Trouble(Trouble::Restarting) | Fault::Paused => None,
+        fault => Some(cause(replica, fault)),
     }
+}
 
-    /// Whether it does its work, has done it, or has a predecessor that does.
-    fn counts(&self) -> bool {
-        let Self { instance, report, .. } = *self;
-        let is_healthy = report.health.is_none_or(|health| health == Health::Healthy);
-        let runs = report.phase == Phase::Running && is_healthy;
-        instance.wanted == Wanted::Keep
-            || self.is_reachable && (runs || instance.rollout.predecessor.is_some())
-    }
-
-    /// Why it will not work by itself. A crash loop has its own alert.
-    fn obstacle(&self) -> Option<Cause<'static>> {
-        if !self.is_reachable {
-            let (project, container, host) =
-                (self.project.into(), self.name.into(), self.host.into());
-            return Some(Cause::Problem(Problem::HostDown { project, container, host }));
-        }
-        let lasting = self.trouble().filter(|trouble| *trouble != Trouble::Restarting);
-        lasting.map(|trouble| self.cause(trouble))
-    }
+/// During an update or a move, two containers may have the same number.
+fn count_numbers<'a>(replicas: impl Iterator<Item = &'a Placed<'a>>) -> usize {
+    replicas.map(|replica| replica.instance.number).collect::<BTreeSet<_>>().len()
 }
 
 /// One service with its containers.
@@ -91,16 +78,18 @@ struct Review<'a> {
 }
 
 pub(super) fn search(state: &State, now: u64, search: &mut Search<'_>) {
-    let absent = Report::default();
     for (project, record) in state.projects.iter().filter(|(_, record)| !record.is_ending) {
         failed_update(project, record, search);
-        let (all, jobs) = (containers(state, project, &absent), jobs(record));
-        let runs =
-            |service: &Service| service.goal == Goal::Running && service.one_off_of.is_none();
-        for (name, service) in record.services.iter().filter(|(_, service)| runs(service)) {
+        let all = containers(state, project);
+        let jobs = jobs(record);
+        for (name, service) in &record.services {
+            if service.goal != Goal::Running || service.one_off_of.is_some() {
+                continue;
+            }
+
             let copies = all.get(name.as_str()).map_or(&[][..], Vec::as_slice);
-            let (review, is_job) =
-                (Review { state, project, name, service, copies }, jobs.contains(name.as_str()));
+            let review = Review { state, project, name, service, copies };
+            let is_job = jobs.contains(name.as_str());
             review.crashes(search);
             if service.primary.is_some() {
                 review.primaries(search);
@@ -124,25 +113,17 @@ fn jobs(project: &Project) -> BTreeSet<&str> {
 }
 
 /// The containers that are not being removed, by service.
-fn containers<'a>(
-    state: &'a State,
-    project: &'a str,
-    absent: &'a Report,
-) -> BTreeMap<&'a str, Vec<Placed<'a>>> {
+fn containers<'a>(state: &'a State, project: &'a str) -> BTreeMap<&'a str, Vec<Placed<'a>>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for (host, assignment) in state.assignments.get(project).into_iter().flatten() {
-        let status = state.statuses.get(project).and_then(|statuses| statuses.get(host));
-        let is_reachable = match state.standing(host) {
-            Standing::Up => true,
-            Standing::Down => state.hosts.get(host).is_some_and(|record| record.is_away),
-            Standing::Lost | Standing::Removed => false,
-        };
-        for (name, instance) in &assignment.instances {
-            if !matches!(instance.wanted, Wanted::Remove | Wanted::Purge) {
-                let report = status.and_then(|status| status.reports.get(name)).unwrap_or(absent);
-                let placed = Placed { project, name, host, is_reachable, instance, report };
-                all.entry(instance.service.as_str()).or_default().push(placed);
-            }
+    for mut container in state.containers(project) {
+        // Containers keep running while their agent is upgraded, so its last reports still count.
+        if container.standing == Standing::Down
+            && state.hosts.get(container.host).is_some_and(|host| host.is_away)
+        {
+            container.standing = Standing::Up;
+        }
+        if !matches!(container.instance.wanted, Wanted::Remove | Wanted::Purge) {
+            all.entry(container.instance.service.as_str()).or_default().push(container);
         }
     }
     all
@@ -174,13 +155,14 @@ impl Review<'_> {
             );
         }
         // The primary keeps working while its agent is upgraded.
-        if self.copies.iter().any(|copy| copy.is_reachable && copy.report.is_primary()) {
+        if self.copies.iter().any(|copy| copy.is_host_up() && copy.report.is_primary()) {
             return;
         }
         let journal = self.state.journals.get(self.project);
         let has_had_one = journal.is_some_and(|journal| journal.primaries.contains_key(self.name));
-        let is_starting = |copy: &Placed<'_>| copy.report.health == Some(Health::Starting);
-        let is_loss = has_had_one && !self.copies.iter().all(is_starting);
+        let are_starting =
+            self.copies.iter().all(|copy| copy.report.health == Some(Health::Starting));
+        let is_loss = has_had_one && !are_starting;
         let hold = if is_loss { PRIMARY_HOLD } else { ELECTION_HOLD };
         search.add(self.subject(Kind::NoPrimary), hold, &Cause::Problem(problem));
     }
@@ -200,7 +182,8 @@ impl Review<'_> {
         for placed in self.copies {
             let Placed { instance, report, .. } = *placed;
             // An earlier run of a job doesn't count.
-            let is_current = instance.wanted == Wanted::Run || placed.trouble().is_some();
+            let is_current =
+                instance.wanted == Wanted::Run || placed.diagnosis().trouble().is_some();
             if report.is_out_of_memory && is_current {
                 let cause = Cause::OutOfMemory { container: placed.name, host: placed.host };
                 search.add(self.subject(Kind::OutOfMemory), BRIEFLY, &cause);
@@ -209,7 +192,11 @@ impl Review<'_> {
                 let subject = self.subject(Kind::CrashLoop);
                 let is_new = report.is_crashing && !report.is_out_of_memory;
                 if is_new || search.is_open(&subject) && report.phase.is_alive() {
-                    search.add(subject, BRIEFLY, &placed.cause(Trouble::Restarting));
+                    search.add(
+                        subject,
+                        BRIEFLY,
+                        &cause(placed, Fault::Trouble(Trouble::Restarting)),
+                    );
                 }
             }
         }
@@ -219,13 +206,21 @@ impl Review<'_> {
         for placed in
             self.copies.iter().filter(|copy| is_job || copy.instance.wanted == Wanted::Keep)
         {
-            match placed.trouble() {
+            match placed.diagnosis().trouble() {
                 Some(trouble @ Trouble::Exited(_)) => {
-                    search.add(self.subject(Kind::JobFailed), BRIEFLY, &placed.cause(trouble));
+                    search.add(
+                        self.subject(Kind::JobFailed),
+                        BRIEFLY,
+                        &cause(placed, Fault::Trouble(trouble)),
+                    );
                 }
                 // The host keeps trying, and an image may be on its way.
                 Some(trouble @ Trouble::Error(_)) => {
-                    search.add(self.subject(Kind::JobFailed), COPIES_HOLD, &placed.cause(trouble));
+                    search.add(
+                        self.subject(Kind::JobFailed),
+                        COPIES_HOLD,
+                        &cause(placed, Fault::Trouble(trouble)),
+                    );
                 }
                 _ => {}
             }
@@ -254,14 +249,11 @@ impl Review<'_> {
     fn missing_copies(&self, search: &mut Search<'_>) {
         let Self { project, name, service, .. } = *self;
         // A global service has no copy to spare for a host that is down, and that has its own alert.
-        let copies = self.copies.iter().filter(|copy| copy.is_reachable || !service.is_global);
-        let numbers = |all: &mut dyn Iterator<Item = &Placed<'_>>| {
-            all.map(|copy| copy.instance.number).collect::<BTreeSet<_>>().len()
-        };
-        let (unplaced, working) =
-            (self.unplaced(), numbers(&mut copies.clone().filter(|copy| copy.counts())));
+        let copies = self.copies.iter().filter(|copy| copy.is_host_up() || !service.is_global);
+        let unplaced = self.unplaced();
+        let working = count_numbers(copies.clone().filter(|copy| counts(copy)));
         let wanted = if service.is_global {
-            numbers(&mut copies.clone()) + usize::from(unplaced.is_some())
+            count_numbers(copies.clone()) + usize::from(unplaced.is_some())
         } else {
             service.replicas as usize
         };
@@ -276,7 +268,7 @@ impl Review<'_> {
             None if lacks_image => progress.errors.first().map(|error| Cause::Recorded(error)),
             None => None,
         });
-        let obstacle = copies.filter(|copy| !copy.counts()).find_map(Placed::obstacle);
+        let obstacle = copies.filter(|copy| !counts(copy)).find_map(obstacle);
         let subject = self.subject(Kind::TooFewCopies);
         match obstacle.or(unplaced).or(blocked) {
             Some(why) => {
@@ -293,11 +285,10 @@ impl Review<'_> {
         let progress = self.state.progress.get(self.project)?;
         progress.unplaced_services.get(self.name)?;
         let prefix = format!("{}-{}-", self.project, self.name);
-        let is_own = |name: &String| {
+        let found = progress.unplaced.iter().find(|(name, _)| {
             name.strip_prefix(&prefix).is_some_and(|number| number.parse::<u32>().is_ok())
                 || self.service.container_name.as_ref() == Some(name)
-        };
-        let found = progress.unplaced.iter().find(|(name, _)| is_own(name));
+        });
         Some(found.map_or(Cause::ServiceUnplaced { service: self.name }, |(name, why)| {
             let (project, container, why) = (self.project.into(), name.clone(), why.to_string());
             Cause::Problem(Problem::Unplaced { project, container, why })
