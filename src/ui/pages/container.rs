@@ -2,6 +2,7 @@
 
 use bollard::models::ContainerInspectResponse;
 use fleet_types::api::ContainerView;
+use fleet_types::diagnosis::{Fault, Placed, Wait};
 use fleet_types::overview::{ProjectOverview, Row};
 use fleet_types::{Health, Phase, Resources, Trouble, Wanted};
 use jiff::Timestamp;
@@ -20,30 +21,44 @@ pub(super) fn link(project: &str, name: &str) -> String {
     url("container", &[("project", project), ("name", name)])
 }
 
-pub(super) fn trouble(it: &ContainerView) -> Option<Notice> {
-    let ContainerView { name, host, instance, report, .. } = it;
-    let text = if !it.is_host_up && instance.wanted == Wanted::Run {
-        format!("{name} waits for its host {host}, which is down")
-    } else {
-        let memory = if report.is_out_of_memory { ": it has run out of memory" } else { "" };
-        format!("{name} on {host} {}{memory}", Trouble::of(instance, report)?)
+/// The notice for a container that fails.
+pub(super) fn trouble(container: &Placed<'_>) -> Option<Notice> {
+    let Placed { name, host, report, .. } = *container;
+    let text = match container.diagnosis().fault? {
+        Fault::HostDown { is_missed: true } => {
+            format!("{name} waits for its host {host}, which is down")
+        }
+        Fault::HeldBack(hold) => format!("{name} on {host} {hold}"),
+        Fault::Trouble(trouble) => {
+            let memory = if report.is_out_of_memory { ": it has run out of memory" } else { "" };
+            format!("{name} on {host} {trouble}{memory}")
+        }
+        Fault::HostDown { is_missed: false } | Fault::Paused => return None,
     };
     Some(Notice::new(Tone::Bad, &text))
 }
 
-fn state(it: &ContainerView) -> Cell {
-    let is_settled =
-        it.report.order == it.instance.order && it.report.health != Some(Health::Starting);
-    let tone = match it.report.phase {
-        _ if trouble(it).is_some() => Tone::Bad,
-        Phase::Running if is_settled && it.is_host_up => Tone::Good,
-        _ if is_settled || it.instance.wanted == Wanted::Keep => Tone::Off,
+/// The notice for a container whose host has not carried out its order yet.
+fn waiting(container: &Placed<'_>) -> Option<Notice> {
+    let Wait::Host(hold) = container.diagnosis().wait? else { return None };
+    Some(Notice::new(Tone::Busy, &format!("{} {hold}", container.name)))
+}
+
+fn state(container: &ContainerView) -> Cell {
+    let ContainerView { instance, report, is_host_up, .. } = container;
+    let diagnosis = container.placed().diagnosis();
+    let is_settled = report.order == instance.order && report.health != Some(Health::Starting);
+    let tone = match report.phase {
+        _ if diagnosis.is_failing() => Tone::Bad,
+        Phase::Running if is_settled && *is_host_up => Tone::Good,
+        _ if is_settled || instance.wanted == Wanted::Keep => Tone::Off,
         _ => Tone::Busy,
     };
-    let restarts =
-        it.is_host_up && matches!(Trouble::of(&it.instance, &it.report), Some(Trouble::Restarting));
-    Cell::badge(tone, if restarts { "restarting".to_owned() } else { it.state() })
-        .note(it.role().unwrap_or_default())
+
+    // A container in a crash loop runs for most of the time, and its badge would flicker.
+    let restarts = diagnosis.trouble() == Some(Trouble::Restarting);
+    let word = if restarts { "restarting".to_owned() } else { container.state() };
+    Cell::badge(tone, word).note(container.role().unwrap_or_default())
 }
 
 /// The name, the state, the processor and the memory.
@@ -74,12 +89,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     ]);
     page.badge = Some(state(it));
     let host = (!it.is_host_up).then(|| Link::new("Open the host", named("host", &it.host)));
-    page.add(
-        "",
-        Body::Notices(
-            trouble(it).map(|notice| Notice { link: host, ..notice }).into_iter().collect(),
-        ),
-    );
+    let placed = overview.view.placed(it);
+    let notice = trouble(&placed).map(|notice| Notice { link: host, ..notice });
+    page.add("", Body::Notices(notice.or_else(|| waiting(&placed)).into_iter().collect()));
     let details = timeout(ENGINE_MAX, inspect(visit, it)).await.ok().flatten().unwrap_or_default();
     let health =
         details.state.as_ref().and_then(|state| state.health.as_ref()?.log.as_ref()?.last());
@@ -176,7 +188,7 @@ mod tests {
             ("run", true, &killed, "web-1 on h1 keeps restarting: it has run out of memory"),
             ("keep", false, &json!({}), "web-1 on h1 has exited with code 3"),
         ] {
-            let notice = trouble(&container(wanted, is_host_up, report));
+            let notice = trouble(&container(wanted, is_host_up, report).placed());
             assert_eq!(notice.map_or_default(|notice| notice.text.to_string()), expected);
         }
     }

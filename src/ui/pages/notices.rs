@@ -69,7 +69,7 @@ pub(super) fn of_project(
     let failing = listing.rows.iter().filter_map(|row| {
         let link =
             Link::new("Open the container", container::link(&view.name, &row.container.name));
-        Some(Notice { link: Some(link), ..container::trouble(&row.container)? })
+        Some(Notice { link: Some(link), ..container::trouble(&view.placed(&row.container))? })
     });
     let of_primaries = primary_problems.values().map(|why| Remark::Error(why));
     let of_standby = standby.iter().map(Remark::Standby);

@@ -2,73 +2,41 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
-use fleet_types::api::ContainerView;
+use fleet_types::diagnosis::Placed;
 use fleet_types::overview::{
     Finding, FleetOverview, Focus, HostLine, HostOverview, Listing, PAGE_ROWS, ProjectLine,
     ProjectOverview, Row, Tally,
 };
 use fleet_types::reasons::Explanation as _;
 use fleet_types::standby::{StandbyLine, lost_writes};
-use fleet_types::{
-    ContainerUse, Instance, Phase, Problem, Report, Resources, Standing, State, Trouble, Wanted,
-};
+use fleet_types::{ContainerUse, Instance, Phase, Problem, Resources, State};
 
 use crate::admin;
 
 /// The number of events of all projects together.
 const EVENTS_MAX: usize = 12;
 
-/// A container in the records.
-#[derive(Clone, Copy)]
-struct Placed<'a> {
-    project: &'a String,
-    host: &'a String,
-    name: &'a String,
-    is_host_up: bool,
-    instance: &'a Instance,
-    report: &'a Report,
-}
-
-impl Placed<'_> {
-    fn is_failing(&self) -> bool {
-        if self.is_host_up || self.instance.wanted == Wanted::Keep {
-            Trouble::of(self.instance, self.report).is_some()
-        } else {
-            self.instance.wanted == Wanted::Run
-        }
-    }
-
-    fn used<'s>(&self, state: &'s State) -> Option<&'s ContainerUse> {
-        state.samples.get(self.host)?.containers.get(self.project)?.get(self.name)
-    }
-
-    fn count(&self, tally: &mut Tally) {
-        tally.wanted += usize::from(self.instance.wanted.is_active());
-        tally.running += usize::from(self.is_host_up && self.report.phase == Phase::Running);
-        tally.failing += usize::from(self.is_failing());
-    }
-}
-
 /// The containers of a project, on one host or with an empty name on all.
 fn containers<'a>(
     state: &'a State,
-    project: &'a String,
+    project: &'a str,
     on: &'a str,
 ) -> impl Iterator<Item = Placed<'a>> {
-    static ABSENT: LazyLock<Report> = LazyLock::new(Report::default);
-    let hosts = state.assignments.get(project).into_iter().flatten();
-    hosts.filter(move |(host, _)| on.is_empty() || *host == on).flat_map(
-        move |(host, assignment)| {
-            let status = state.statuses.get(project).and_then(|all| all.get(host));
-            let is_host_up = state.standing(host) == Standing::Up;
-            assignment.instances.iter().map(move |(name, instance)| {
-                let report = status.and_then(|status| status.reports.get(name)).unwrap_or(&ABSENT);
-                Placed { project, host, name, is_host_up, instance, report }
-            })
-        },
-    )
+    let assignments = state.assignments.get(project).into_iter().flatten();
+    let chosen = assignments.filter(move |(host, _)| on.is_empty() || *host == on);
+    chosen.flat_map(move |(host, assignment)| state.join(project, host, assignment))
+}
+
+fn count(container: &Placed<'_>, tally: &mut Tally) {
+    tally.wanted += usize::from(container.instance.wanted.is_active());
+    tally.running +=
+        usize::from(container.is_host_up() && container.report.phase == Phase::Running);
+    tally.failing += usize::from(container.diagnosis().is_failing());
+}
+
+fn used<'a>(state: &'a State, container: &Placed<'_>) -> Option<&'a ContainerUse> {
+    state.samples.get(container.host)?.containers.get(container.project)?.get(container.name)
 }
 
 pub(crate) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
@@ -90,7 +58,7 @@ pub(crate) fn fleet(state: &State, problems: &[Problem]) -> FleetOverview {
             ..ProjectLine::default()
         };
         for container in containers(state, name, "") {
-            container.count(&mut line.tally);
+            count(&container, &mut line.tally);
         }
         overview.projects.insert(name.clone(), line);
     }
@@ -124,59 +92,53 @@ pub(crate) fn project(state: &State, focus: &Focus) -> Option<ProjectOverview> {
         let Instance { service, spec, wanted, .. } = container.instance;
         let template = &spec.template;
         let Some(tally) = services.get_mut(service) else { continue };
-        container.count(tally);
+        count(&container, tally);
         let is_old =
             view.project.services.get(service).is_some_and(|record| record.template != *template);
         tally.outdated += usize::from(is_old && wanted.is_active());
-        if let Some(used) = container.used(state) {
+        if let Some(used) = used(state, &container) {
             tally.used.millicpus = tally.used.millicpus.saturating_add(used.millicpus);
             tally.used.memory = tally.used.memory.saturating_add(used.memory);
         }
     }
     let listing = listing(state, containers(state, &focus.project, &focus.host), focus);
-    let problem = |service: &String| {
-        let problem = fleet_types::primary_problem(state, &focus.project, service)?;
-        Some((service.clone(), problem.to_string()))
-    };
-    let primary_problems = services.keys().filter_map(problem).collect();
+    let mut primary_problems = BTreeMap::new();
+    for service in services.keys() {
+        if let Some(problem) = fleet_types::primary_problem(state, &focus.project, service) {
+            primary_problems.insert(service.clone(), problem.to_string());
+        }
+    }
     let standby = StandbyLine::of(state, &focus.project);
     let lost_writes = lost_writes(state, &focus.project).iter().map(Problem::to_string).collect();
     Some(ProjectOverview { view, services, primary_problems, standby, lost_writes, listing })
 }
 
 fn listing<'a>(state: &State, all: impl Iterator<Item = Placed<'a>>, focus: &Focus) -> Listing {
-    let is = |wanted: &String, own: &String| wanted.is_empty() || wanted == own;
-    let has =
-        |text: &String| focus.search.is_empty() || text.to_lowercase().contains(&focus.search);
-    let is_selected = |placed: &Placed<'_>| {
-        is(&focus.service, &placed.instance.service)
-            && is(&focus.container, placed.name)
-            && (has(placed.name) || has(placed.host))
-    };
-    let mut all: Vec<_> = all.filter(is_selected).collect();
+    let mut all: Vec<_> = all.filter(|container| is_selected(container, focus)).collect();
     all.sort_by_cached_key(|placed| {
         let Instance { service, number, wanted, .. } = placed.instance;
-        (!placed.is_failing(), placed.project, service, *number, wanted.is_leaving())
+        (!placed.diagnosis().is_failing(), placed.project, service, *number, wanted.is_leaving())
     });
-    let row = |placed: &Placed<'_>| Row {
-        project: placed.project.clone(),
-        used: placed.used(state).cloned(),
-        stuck: state
-            .progress
-            .get(placed.project)
-            .and_then(|all| all.stuck.get(placed.name))
-            .map(|why| why.sentence.clone()),
-        container: ContainerView {
-            name: placed.name.clone(),
-            host: placed.host.clone(),
-            address: state.hosts.get(placed.host).map_or_default(|host| host.address.clone()),
-            is_host_up: placed.is_host_up,
-            instance: placed.instance.clone(),
-            report: placed.report.clone(),
-        },
-    };
-    let rows = all.iter().skip(focus.page.saturating_mul(PAGE_ROWS)).take(PAGE_ROWS);
-    Listing { count: all.len(), rows: rows.map(row).collect() }
+
+    let page = all.iter().skip(focus.page.saturating_mul(PAGE_ROWS)).take(PAGE_ROWS);
+    Listing { count: all.len(), rows: page.map(|container| row(state, container)).collect() }
+}
+
+fn is_selected(container: &Placed<'_>, focus: &Focus) -> bool {
+    let mut names = [container.name, container.host].into_iter();
+    (focus.service.is_empty() || focus.service == container.instance.service)
+        && (focus.container.is_empty() || focus.container == container.name)
+        && (focus.search.is_empty()
+            || names.any(|name| name.to_lowercase().contains(&focus.search)))
+}
+
+fn row(state: &State, container: &Placed<'_>) -> Row {
+    Row {
+        project: container.project.to_owned(),
+        container: state.container_view(container),
+        stuck: container.progress.stuck.get(container.name).map(|why| why.sentence.clone()),
+        used: used(state, container).cloned(),
+    }
 }
 
 pub(super) fn hosts(state: &State) -> BTreeMap<String, HostLine> {
