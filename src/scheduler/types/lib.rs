@@ -52,6 +52,7 @@ mod reach_warnings;
 pub mod reasons;
 mod records;
 pub mod redact;
+mod replica;
 mod sample;
 pub mod saved_logs;
 pub mod secrets;

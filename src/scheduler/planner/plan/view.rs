@@ -4,86 +4,14 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+pub(super) use fleet_types::diagnosis::Placed;
 use fleet_types::limits::SINGLETON_DELAY;
-use fleet_types::{
-    Health, Instance, OwnData, Phase, Project, Report, RolloutStatus, Service, Standing, State,
-    Wanted,
-};
+use fleet_types::{Instance, OwnData, Project, Service, Standing, State, Wanted};
 
 use super::anonymous::needs_last_look;
 use super::gathering::Gathering;
 use super::removal::is_retirement_held_up;
 use crate::fit::Rules;
-use crate::reasons::Failure;
-
-static NO_REPORT: LazyLock<Report> = LazyLock::new(Report::default);
-
-/// A container that has a host.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Placed<'a> {
-    pub name: &'a str,
-    pub host: &'a str,
-    /// [`Standing::Removed`] also if another machine has taken the name of its host.
-    pub standing: Standing,
-    pub instance: &'a Instance,
-    pub report: &'a Report,
-}
-
-impl<'a> Placed<'a> {
-    /// Whether the host has carried out the order.
-    pub(super) fn is_order_done(&self) -> bool {
-        self.instance.wanted == Wanted::Keep || self.report.order == self.instance.order
-    }
-
-    /// The exit code, if it was started as ordered and has ended.
-    pub(super) fn exit_code(&self) -> Option<i64> {
-        let has_run = self.instance.wanted == Wanted::Run && self.is_order_done();
-        let reported =
-            (has_run && self.report.phase == Phase::Exited).then_some(self.report.exit_code);
-        self.instance.history.ended.or(reported)
-    }
-
-    /// Whether its order doesn't let it start yet.
-    pub(super) fn is_unstarted(&self) -> bool {
-        matches!(self.instance.wanted, Wanted::Pull | Wanted::Prepare)
-    }
-
-    /// Whether it does its work, or has done it.
-    pub(super) fn is_ready(&self) -> bool {
-        if let Some(rollout_status) = self.rollout_status() {
-            return rollout_status.works();
-        }
-        let Report { phase, health, is_crashing, .. } = *self.report;
-        let runs =
-            self.instance.wanted == Wanted::Run && self.is_order_done() && phase == Phase::Running;
-        runs && health.map_or(!is_crashing, |health| health == Health::Healthy)
-            || self.exit_code() == Some(0)
-    }
-
-    /// Whether it is ready and runs, so that its users would miss it.
-    pub(super) fn is_working(&self) -> bool {
-        self.is_ready() && self.report.phase == Phase::Running
-    }
-
-    pub(super) fn rollout_status(&self) -> Option<&'a RolloutStatus> {
-        self.instance.rollout_status(self.report)
-    }
-
-    /// Why it has failed its rollout check.
-    pub(super) fn failure(&self) -> Option<Failure> {
-        let RolloutStatus::Failed(why) = self.rollout_status()? else { return None };
-        Some(Failure::Check {
-            container: self.name.to_owned(),
-            host: self.host.to_owned(),
-            why: why.sentence.clone(),
-        })
-    }
-
-    /// Whether it has failed in an update, so that only a command gives it another try.
-    pub(super) fn has_failed_update(&self) -> bool {
-        self.instance.rollout.check.is_some_and(|check| check.is_update) && self.failure().is_some()
-    }
-}
 
 /// What all containers of a service should have.
 #[derive(Clone, Debug, Default)]
@@ -132,18 +60,16 @@ impl<'a> PlanningView<'a> {
     pub(super) fn new(state: &'a State, name: &'a str, project: &'a Project) -> Self {
         let (mut leaving, mut staying) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (host, assignment) in state.assignments.get(name).into_iter().flatten() {
-            let status = state.statuses.get(name).and_then(|statuses| statuses.get(host));
-            let (standing, record) = (state.standing(host), state.hosts.get(host));
-            for (name, instance) in &assignment.instances {
-                let report =
-                    status.and_then(|status| status.reports.get(name)).unwrap_or(&NO_REPORT);
-                let is_replaced = record.is_some_and(|own| instance.is_of_other_machine(&own.id));
-                let standing = if is_replaced { Standing::Removed } else { standing };
-                let placed = Placed { name, host, standing, instance, report };
-                if instance.wanted.is_leaving() {
+            let machine = state.hosts.get(host);
+            for mut placed in state.join(name, host, assignment) {
+                // Another machine may have taken the name of its host, and doesn't have its data.
+                if machine.is_some_and(|machine| placed.instance.is_of_other_machine(&machine.id)) {
+                    placed.standing = Standing::Removed;
+                }
+                if placed.instance.wanted.is_leaving() {
                     leaving.push(placed);
                 } else {
-                    staying.entry(instance.service.as_str()).or_default().push(placed);
+                    staying.entry(placed.instance.service.as_str()).or_default().push(placed);
                 }
             }
         }
