@@ -17,6 +17,8 @@
 
 mod former;
 mod handover;
+#[cfg(test)]
+mod hold_tests;
 mod holds;
 mod images;
 mod last_lines;
