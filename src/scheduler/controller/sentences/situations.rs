@@ -1,6 +1,7 @@
-//! The records of one container in many situations. They are JSON as the release 0.6.0 stores it.
+//! The records of one container in many situations. They are JSON, mostly as the release 0.6.0 stores it.
 
 use client::Raw;
+use fleet_types::reasons::{Call, Hold};
 use fleet_types::{State, keys};
 use serde_json::{Value, json};
 
@@ -91,6 +92,7 @@ pub(super) fn all() -> Vec<Situation> {
     }
     all.extend(of_planner());
     all.extend(of_history());
+    all.extend(of_hosts());
     all
 }
 
@@ -153,6 +155,30 @@ fn of_planner() -> Vec<Situation> {
             let situation = situation.with_progress(&progress).with_report(&report);
             all.push(Situation { host, ..situation });
         }
+    }
+    all
+}
+
+/// The waits that only hosts after 0.6.0 report.
+fn of_hosts() -> Vec<Situation> {
+    let holds =
+        [Hold::LeaseEnding, Hold::StrayContainer("p-web-2".to_owned()), Hold::Call(Call::Create)];
+    let waiting = json!({"waiting": {"web": "db to be healthy"}});
+
+    let mut all = Vec::new();
+    for hold in holds {
+        let name = format!("{hold:?}");
+        let report = json!({"hold": hold.to_string(), "hold_details": {"kind": hold}});
+        all.push(Situation::new(&name).with_report(&report));
+        all.push(
+            Situation::new(&format!("{name}, waiting"))
+                .with_report(&report)
+                .with_progress(&waiting),
+        );
+        all.push(Situation {
+            host: "down",
+            ..Situation::new(&format!("{name}, host down")).with_report(&report)
+        });
     }
     all
 }
