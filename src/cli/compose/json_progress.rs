@@ -13,7 +13,7 @@ use deploy::images::{Milestone, Notice};
 use deploy::{Finished, PendingChange};
 use fleet_types::api::{Action, ContainerView, Decision, ProjectView};
 use fleet_types::outcome::{Expectation, Obstacle};
-use fleet_types::{Phase, Trouble, Wanted};
+use fleet_types::{Phase, Wanted};
 use serde_json::{Value, json};
 
 /// The word for the beginning of a step, and that for its end.
@@ -272,8 +272,8 @@ fn words(old: Option<&ContainerView>, container: &ContainerView) -> Vec<&'static
         words.extend((has_started && report.phase == Phase::Exited).then_some("Exited"));
     }
     // The command has not caused the trouble of a container that it leaves running.
-    if !(was_alive && words.is_empty()) {
-        words.extend(Trouble::of(instance, report).map(|_| "Error"));
+    if !(was_alive && words.is_empty()) && container.placed().diagnosis().trouble().is_some() {
+        words.push("Error");
     }
     words
 }

@@ -8,8 +8,9 @@ use cli_base::console::{Console, DONE, FAILED};
 use deploy::images::Notice;
 use deploy::{Aftermath, ChangeReport, ChangeRequest, Finished, Fleet, PendingChange, Sent};
 use fleet_types::Wanted;
-use fleet_types::api::{Action, Change, Decision, ProjectView};
+use fleet_types::api::{Action, Change, ContainerView, Decision, ProjectView};
 use fleet_types::deployed_secrets::OlderSecrets;
+use fleet_types::diagnosis::Wait;
 use fleet_types::outcome::{Expectation, Obstacle};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -241,37 +242,13 @@ fn code_of_plan(decisions: &[Decision]) -> u8 {
 
 /// A line for each service: how many containers are in each state, and where.
 fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, String> {
-    const HOSTS_MAX: usize = 5;
-    let mut services = BTreeMap::<_, (BTreeMap<String, usize>, BTreeSet<&str>)>::new();
-    let all = view.containers.iter();
-    for container in all.filter(|own| expectation.waits_for(&view.project, &own.instance)) {
-        let (states, hosts) = services.entry(&container.instance.service).or_default();
-        let service = view.project.services.get(&container.instance.service);
-        let is_old = service.is_some_and(|record| {
-            record.is_changing() && record.template != container.instance.spec.template
-        }) && container.instance.wanted == Wanted::Run;
-        *states
-            .entry(if is_old { "to replace".to_owned() } else { container.state_and_role() })
-            .or_default() += 1;
-        hosts.insert(&container.host);
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for container in &view.containers {
+        if expectation.waits_for(&view.project, &container.instance) {
+            services.entry(&container.instance.service).or_default().push(container);
+        }
     }
-    let line = |(name, (states, hosts)): (&String, (BTreeMap<String, usize>, BTreeSet<&str>))| {
-        let is_single = states.values().sum::<usize>() == 1;
-        let counted = |(state, count)| if is_single { state } else { format!("{count} {state}") };
-        let states: Vec<_> = states.into_iter().map(counted).collect();
-        let hosts = match hosts.len() {
-            ..=HOSTS_MAX => Vec::from_iter(hosts).join(", "),
-            count => format!("{count} hosts"),
-        };
-        let is_restoring =
-            view.project.services.get(name).is_some_and(|record| record.is_restoring);
-        let waiting = view.progress.waiting.get(name).map(|what| format!("; waits for {what}"));
-        let waiting = waiting.or_else(|| is_restoring.then(|| "; rolls back".to_owned()));
-        (
-            name.clone(),
-            shown(&format!("{} on {hosts}{}", states.join(", "), waiting.unwrap_or_default())),
-        )
-    };
+
     // The runs of a job are no part of a command, and a service without a line counts as removed.
     let jobs = view.project.services.iter().filter(|(name, record)| {
         record.cron.is_some() && expectation.concerns(name) && !view.project.is_ending
@@ -281,7 +258,45 @@ fn lines(view: &ProjectView, expectation: &Expectation) -> BTreeMap<String, Stri
             if view.progress.scheduled.contains_key(name) { "scheduled" } else { "stopped" };
         (name.clone(), state.to_owned())
     });
-    jobs.chain(services.into_iter().map(line)).collect()
+    let others =
+        services.into_iter().map(|(name, replicas)| (name.clone(), line(view, name, &replicas)));
+    jobs.chain(others).collect()
+}
+
+fn line(view: &ProjectView, name: &str, replicas: &[&ContainerView]) -> String {
+    const HOSTS_MAX: usize = 5;
+    let service = view.project.services.get(name);
+    let mut counts = BTreeMap::<_, usize>::new();
+    for replica in replicas {
+        let is_old = replica.instance.wanted == Wanted::Run
+            && service.is_some_and(|service| {
+                service.is_changing() && service.template != replica.instance.spec.template
+            });
+        let state = if is_old { "to replace".to_owned() } else { replica.state_and_role() };
+        *counts.entry(state).or_default() += 1;
+    }
+    let states = counts
+        .into_iter()
+        .map(|(state, count)| if replicas.len() == 1 { state } else { format!("{count} {state}") });
+    let states = Vec::from_iter(states).join(", ");
+
+    let hosts: BTreeSet<_> = replicas.iter().map(|replica| replica.host.as_str()).collect();
+    let hosts = match hosts.len() {
+        ..=HOSTS_MAX => Vec::from_iter(hosts).join(", "),
+        count => format!("{count} hosts"),
+    };
+
+    // One replica stands for all that wait on their hosts.
+    let held = replicas.iter().find_map(|replica| match view.placed(replica).diagnosis().wait? {
+        Wait::Host(hold) => Some(format!("; {} {hold}", replica.name)),
+        _ => None,
+    });
+    let note = match view.progress.waiting.get(name) {
+        Some(what) => format!("; waits for {what}"),
+        None if service.is_some_and(|service| service.is_restoring) => "; rolls back".to_owned(),
+        None => String::new(),
+    };
+    shown(&format!("{states} on {hosts}{note}{}", held.unwrap_or_default()))
 }
 
 /// The lines on standard error. A terminal gets them drawn anew, and a file gets each that has changed.

@@ -10,7 +10,7 @@ use engines::Engines as _;
 use engines::logs::split_log_time;
 use fleet_types::api::{ContainerView, ProjectView};
 use fleet_types::outcome::{Expectation, Obstacle, Outcome};
-use fleet_types::{Health, Project, RolloutStatus, Setback, Trouble};
+use fleet_types::{Health, Project, RolloutStatus, Setback};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::timeout;
 
@@ -122,7 +122,7 @@ fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a Contai
             return true;
         }
         // One copy stands for a service that is named as a whole.
-        Trouble::of(instance, report).is_some()
+        view.placed(container).diagnosis().trouble().is_some()
             && (services.remove(&instance.service) || named.contains(name))
     };
     view.containers.iter().filter(is_culprit).take(CONTAINERS_MAX).collect()
@@ -165,7 +165,7 @@ mod tests {
     fn the_sentence_of_a_setback_names_the_container_only_for_an_earlier_release() {
         let names = ["p-web-1", "p-web-2"].map(str::to_owned);
         let mut setback =
-            Setback { why: "p-web-2 on h1 is unhealthy".to_owned(), ..Setback::default() };
+            Setback { why: "p-web-2 on h1 is unhealthy".into(), ..Setback::default() };
         assert_eq!(logged_container(&setback, names.iter()), Some(&names[1]));
 
         setback.container = Some(names[0].clone());

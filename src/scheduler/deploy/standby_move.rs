@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use fleet_types::api::{ContainerView, FleetView, ProjectView};
 use fleet_types::reasons::{Reason, Stuck};
 use fleet_types::standby::{Rule, Standby, SwitchStep};
-use fleet_types::{Goal, Health, Trouble, Wanted};
+use fleet_types::{Goal, Health, Wanted};
 use tokio::time::{Instant, sleep};
 
 use crate::error::DeployError;
@@ -237,9 +237,9 @@ fn start_step(record: &Standby, view: &ProjectView) -> Step {
 
         let all = view.containers.iter().filter(|own| own.instance.service == *name);
         let (here, elsewhere): (Vec<_>, Vec<_>) = all.partition(|own| own.host == *host);
-        for ContainerView { name, instance, report, .. } in &here {
-            if let Some(trouble) = Trouble::of(instance, report) {
-                return Step::Problem(format!("{name} {trouble}"));
+        for container in &here {
+            if let Some(trouble) = view.placed(container).diagnosis().trouble() {
+                return Step::Problem(format!("{} {trouble}", container.name));
             }
         }
 

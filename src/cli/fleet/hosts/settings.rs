@@ -11,7 +11,7 @@ use cli_base::target::Servers;
 use deploy::{Fleet, StandbyMove};
 use fleet_types::api::{ContainerView, HostChange, HostView, ProjectView};
 use fleet_types::labels::{HOST_INGRESS, HOST_REBOOT};
-use fleet_types::{Health, Options, OwnData, Trouble, Wanted};
+use fleet_types::{Health, Options, OwnData, Wanted};
 use tokio::time::{Instant, sleep};
 
 use super::standbys::await_moves;
@@ -257,7 +257,8 @@ async fn follow_drain(
         };
         let left: BTreeSet<_> =
             containers.clone().filter(|(_, it)| is_left(it)).map(|(_, it)| &it.name).collect();
-        for (view, ContainerView { name: container, host, instance, report, .. }) in containers {
+        for (view, found) in containers {
+            let ContainerView { name: container, host, instance, report, .. } = found;
             let is_here = host.eq_ignore_ascii_case(name);
             let has_failed = report.error.is_some() && !report.lacks_image;
             let has_arrived = report.order == instance.order
@@ -281,8 +282,9 @@ async fn follow_drain(
                 // Its predecessor stands for both, and may stay after all.
             } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
                 say(&format!("{container} has moved to {host}."))?;
-                failures
-                    .extend(Trouble::of(instance, report).map(|it| format!("{container} {it}")));
+                if let Some(trouble) = view.placed(found).diagnosis().trouble() {
+                    failures.push(format!("{container} {trouble}"));
+                }
                 changed_at = Instant::now();
             } else {
                 is_moving |= !is_here && here.contains(container);

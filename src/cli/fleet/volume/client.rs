@@ -9,11 +9,11 @@ use cli_base::columns::shown;
 use cli_base::target::Target;
 use deploy::Fleet;
 use engines::volumes::Remote;
+use fleet_types::Wanted;
 use fleet_types::api::{ContainerView, ProjectView};
 use fleet_types::volumes::{
     RENEWAL_INTERVAL, Role, Step, Transfer, Transfers, VolumeChange, VolumeView,
 };
-use fleet_types::{Trouble, Wanted};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
@@ -178,17 +178,16 @@ fn has_started(view: &ProjectView, service: &str) -> Result<bool, String> {
     } else if progress.unplaced_services.contains(service) {
         return Err(format!("{service} has no place; \"portolan status\" says why"));
     }
-    let own = view.containers.iter().filter(|it| it.instance.service == service);
+
     let mut have_started = true;
-    for ContainerView { name, is_host_up, instance, report, .. } in own {
+    for replica in view.containers.iter().filter(|container| container.instance.service == service)
+    {
+        let ContainerView { name, is_host_up, instance, report, .. } = replica;
         if let Some(why) = progress.stuck.get(name).filter(|_| progress.held_back.contains(name)) {
             return Err(format!("{name} can't move: {why}"));
         }
         let is_awaited = instance.wanted == Wanted::Run && *is_host_up;
-        // A host that lacks the image gets it from another one.
-        if let Some(trouble) =
-            Trouble::of(instance, report).filter(|_| is_awaited && !report.lacks_image)
-        {
+        if is_awaited && let Some(trouble) = view.placed(replica).diagnosis().trouble() {
             return Err(format!("{name} {trouble}"));
         }
         have_started &= !is_awaited || report.order == instance.order;
