@@ -19,6 +19,7 @@ mod ingress;
 mod ingress_login;
 mod ingress_options;
 mod load;
+mod mixed_problems;
 mod name_server;
 mod one_host;
 mod outcome;

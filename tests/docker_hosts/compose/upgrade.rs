@@ -9,6 +9,7 @@
 use serde_json::Value;
 
 use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
+use super::mixed_problems::Broken;
 use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
 use crate::harness::{last_release, program, released, releases};
 
@@ -111,6 +112,7 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
     if has_secrets {
         shop.project.shell("portolan secret set --generate EARLIER");
     }
+    let mut broken = (commit == last_release() && servers == 3).then(|| Broken::deploy(all));
 
     for (step, host) in all.iter().rev().enumerate() {
         let before = shop.containers();
@@ -122,6 +124,13 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
         host.restart_agent();
         wait_for_cluster(if servers == N { host } else { &all[0] }, N, servers);
         shop.assert_kept(&before);
+
+        if let Some(broken) = &broken {
+            broken.assert_same_on_all_hosts();
+        }
+        if let Some(broken) = broken.take_if(|_| step == 1) {
+            broken.assert_same_under_a_later_leader();
+        }
 
         // An update works while versions differ.
         if step == 0 && servers > 1 {
