@@ -260,7 +260,7 @@ fn has_text(json: &Value, wanted: &str) -> bool {
 }
 
 /// A variable gets the value without the line end that `echo` has added.
-pub(crate) fn without_line_end(value: &[u8]) -> &[u8] {
+pub fn without_line_end(value: &[u8]) -> &[u8] {
     value.strip_suffix(b"\r\n").or(value.strip_suffix(b"\n")).unwrap_or(value)
 }
 

@@ -37,7 +37,6 @@ pub mod incidents;
 pub mod ingress;
 pub mod keys;
 pub mod labels;
-mod left_secrets;
 pub mod limits;
 mod load;
 pub mod mask;
@@ -48,7 +47,6 @@ mod placeholders;
 mod primaries;
 mod problem;
 pub mod project_store;
-mod reach_warnings;
 pub mod reasons;
 mod records;
 pub mod redact;
@@ -56,7 +54,6 @@ mod replica;
 mod sample;
 pub mod saved_logs;
 pub mod secrets;
-mod socket_proxies;
 pub mod standby;
 mod state;
 mod summary;
@@ -68,12 +65,10 @@ mod words;
 pub mod zookeeper;
 
 pub use cron::{CronError, Timetable};
-pub use left_secrets::left_secret_warnings;
 pub use load::{Demand, Excess, Metric, Occasion, ScalingReason, Strain};
 pub use placeholders::Placeholders;
 pub use primaries::{primaries, primary_problem};
 pub use problem::{IngressProblem, Problem, date};
-pub use reach_warnings::reach_warnings;
 pub use reasons::Trouble;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
@@ -88,7 +83,6 @@ pub use records::{
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,
 };
-pub use socket_proxies::proxy_warnings;
 pub use state::{ByProject, Concerns, Standing, State};
 pub use summary::{PROBLEMS_MAX, Summary, refused_routes};
 pub use usage::{HostFigures, ServiceUse, Usage};

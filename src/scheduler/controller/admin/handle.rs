@@ -329,7 +329,11 @@ impl Admin {
             if let (Change::Rollback(_), Some(before)) = (change, state.projects.get(name)) {
                 describe_rollback(name, before, &changed.project, &mut accepted);
             }
-            accepted.warnings.extend(fleet_types::reach_warnings(&state, name, &changed.project));
+            accepted.warnings.extend(fleet_commands::reach_warnings(
+                &state,
+                name,
+                &changed.project,
+            ));
             if is_dry_run {
                 let dns = self.for_ingress().preview_dns(&state, name, &changed.project).await;
                 let after = (changed.project, standby.record);

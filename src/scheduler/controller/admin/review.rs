@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use client::{Raw, Record as _, Stored};
-use fleet_commands::{Changed, LostVariables};
+use fleet_commands::{Changed, LostVariables, left_secret_warnings, proxy_warnings};
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::deployed_secrets::{OlderSecrets, note_older_secrets};
 use fleet_types::secrets::Secrets;
-use fleet_types::{Project, State, keys, left_secret_warnings, proxy_warnings};
+use fleet_types::{Project, State, keys};
 
 use super::error::{AdminError, refuse};
 use super::sender::Sender;

@@ -1,13 +1,13 @@
 //! Collects the warnings for one deployment.
 
+use fleet_types::Project;
+use fleet_types::State;
 use record::Raw;
 
 use super::marks::is_behind_proxy;
 use super::updates::{Update, is_replaced};
 use super::view::View;
 use super::{host_network, keep_alive};
-use crate::records::Project;
-use crate::state::State;
 
 /// The warnings for a deployment that leaves `project` as `after`. `state` has the project before it.
 ///

@@ -1,10 +1,9 @@
 //! The services of all projects with their templates, as a deployment leaves them.
 
+use fleet_types::State;
+use fleet_types::template::Template;
+use fleet_types::{Goal, Project, Service};
 use record::{Raw, Record as _};
-
-use crate::records::{Goal, Project, Service};
-use crate::state::State;
-use crate::template::Template;
 
 /// A deployment, and the records to which it is applied.
 pub(super) struct View<'a> {

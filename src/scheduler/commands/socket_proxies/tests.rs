@@ -1,12 +1,12 @@
 use std::collections::BTreeMap;
 
+use fleet_types::State;
+use fleet_types::template::Template;
+use fleet_types::{Goal, Health, Instance, Phase, Project, Report, Service, Version};
 use record::Raw;
 use serde_json::{Value, from_value, json};
 
 use super::proxy_warnings;
-use crate::records::{Goal, Health, Instance, Phase, Project, Report, Service, Version};
-use crate::state::State;
-use crate::template::Template;
 
 const RULE: &str = "traefik.http.routers.web.rule";
 const KEEP_ALIVE: &str = "reuses its connections";

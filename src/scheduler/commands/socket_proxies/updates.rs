@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use fleet_types::template::Template;
+use fleet_types::{Goal, Phase, Project, Report, Service};
+
 use super::marks::{labels_of, proxied_networks};
 use super::view::View;
-use crate::records::{Goal, Phase, Project, Report, Service};
-use crate::template::Template;
 
 /// Why requests can be lost.
 #[derive(Debug, PartialEq, Eq)]

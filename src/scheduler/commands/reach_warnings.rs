@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::records::{Project, Service};
-use crate::state::State;
+use fleet_types::State;
+use fleet_types::{Project, Service};
 
 /// Maximum number of names or ports in one warning.
 const LISTED_MAX: usize = 8;

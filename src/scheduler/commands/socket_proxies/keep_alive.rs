@@ -6,8 +6,8 @@
 //! Nothing shows whether an application closes its connections gracefully, and many do. So the warning appears only when a
 //! service gets behind a proxy, and at its first update.
 
-use crate::peers::listed;
-use crate::records::Project;
+use fleet_types::Project;
+use fleet_types::peers::listed;
 
 /// Whether the project's history has no update of the service. A version names only its first few changes, so one that
 /// leaves some out counts for each service.

@@ -6,12 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use fleet_types::peers::listed;
+use fleet_types::template::Template;
+
 use super::marks::{
     has_traefik_setting, is_behind_proxy, is_proxy, labels_of, proxied_networks, uses_host_network,
 };
 use super::view::{Member, View};
-use crate::peers::listed;
-use crate::template::Template;
 
 /// A service with labels for a proxy, which only a container in one of its overlay networks can reach.
 struct Backend<'a> {

@@ -1,10 +1,9 @@
 //! Recognizes a proxy, and a service behind one, by their templates.
 
+use fleet_types::Service;
+use fleet_types::labels;
+use fleet_types::template::Template;
 use serde_json::{Map, Value};
-
-use crate::labels;
-use crate::records::Service;
-use crate::template::Template;
 
 /// What the image names of the proxies themselves begin with. They often have labels for their own pages.
 const PROXIES: [&str; 3] = ["traefik", "caddy-docker-proxy", "nginx-proxy"];

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::Deployment;
-use crate::deployed_secrets::without_line_end;
-use crate::secrets::Secrets;
-use crate::state::State;
+use fleet_types::State;
+use fleet_types::api::Deployment;
+use fleet_types::deployed_secrets::without_line_end;
+use fleet_types::secrets::Secrets;
 
 /// A sentence for each project whose volumes the deployment uses, and whose secrets `project` lacks.
 ///
@@ -79,7 +79,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{Host, VolumeHost};
+    use fleet_types::{Host, VolumeHost};
 
     /// The secrets that `store` is told of when it deploys the volume `data` of `shop`.
     fn named(running: &[&str], own: &Value, is_recorded: bool) -> String {
