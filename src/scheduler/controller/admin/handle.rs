@@ -92,11 +92,7 @@ impl Admin {
             Some((key.to_owned(), Stored::<Raw>::decode(Arc::clone(entry)).ok()?))
         });
         let records: BTreeMap<_, _> = records.collect();
-        let mut state =
-            State { servers: (self.servers)(), now: time::wall_seconds(), ..State::default() };
-        for (key, stored) in &records {
-            state.apply(key, Some((&stored.value, stored.version().0)));
-        }
+        let state = store::decode(&records, (self.servers)());
         Ok(Snapshot { records, state })
     }
 

@@ -98,9 +98,7 @@ impl<'a> Term<'a> {
     /// Waits for changes, and takes them in. Cancel safe.
     async fn follow(&mut self) {
         for change in self.watcher.next().await {
-            let stored = self.watcher.records().get(&change.name);
-            self.state
-                .apply(&change.name, stored.map(|stored| (&stored.value, stored.version().0)));
+            store::follow(&mut self.state, &self.watcher, &change.name);
         }
     }
 

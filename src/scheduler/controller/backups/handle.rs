@@ -93,14 +93,7 @@ impl Records {
 impl Backups {
     pub(super) async fn read(&self) -> Result<Records> {
         let stored = store::records::<Raw>(&self.admin.client, "").list().await.map_err(failure)?;
-        let mut state = State {
-            servers: (self.admin.servers)(),
-            now: base::time::wall_seconds(),
-            ..State::default()
-        };
-        for (key, record) in &stored {
-            state.apply(key, Some((&record.value, record.version().0)));
-        }
+        let state = store::decode(&stored, (self.admin.servers)());
         match state.unreadable.first() {
             Some(key) => Err(failure(format!("a newer version wrote {key}; upgrade this server"))),
             None => Ok(Records { stored, state }),

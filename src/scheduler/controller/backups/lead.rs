@@ -77,8 +77,7 @@ impl Backups {
             tokio::select! {
                 changes = watcher.next() => {
                     for change in &changes {
-                        let stored = watcher.records().get(&change.name);
-                        state.apply(&change.name, stored.map(|stored| (&stored.value, stored.version().0)));
+                        store::follow(&mut state, &watcher, &change.name);
                     }
                     if !changes.iter().any(|change| change.name.starts_with(ATTEMPTS)) {
                         continue;

@@ -35,9 +35,7 @@ impl Mirror {
         let mut hosts = BTreeSet::new();
         let mut concerns_all = false;
         for Change { name, .. } in self.watcher.next().await {
-            let stored = self.watcher.records().get(&name);
-            match self.state.apply(&name, stored.map(|stored| (&stored.value, stored.version().0)))
-            {
+            match store::follow(&mut self.state, &self.watcher, &name) {
                 Concerns::Nothing => {}
                 Concerns::All => concerns_all = true,
                 Concerns::Project(project) => drop(self.dirty.insert(project)),

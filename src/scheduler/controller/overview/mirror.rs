@@ -186,8 +186,10 @@ impl Mirror {
             let Ok(changes) = timeout(IDLE_MAX, watcher.next()).await else { continue };
             let (state, rest) = &mut *copy.records.lock().await;
             for name in changes.into_iter().map(|change| change.name) {
+                store::follow(state, &watcher, &name);
+
+                // The state has all of the largest records, so their bytes are not kept a second time.
                 let stored = watcher.records().get(&name);
-                state.apply(&name, stored.map(|stored| (&stored.value, stored.version().0)));
                 let is_decoded =
                     [keys::ASSIGN, keys::STATUS].iter().any(|kind| name.starts_with(kind));
                 match stored.filter(|_| !is_decoded) {

@@ -87,10 +87,7 @@ impl Admin {
         let all = store::records::<Raw>(&self.client, "");
         for _ in 0..ATTEMPTS_MAX {
             let records = all.list().await?;
-            let mut state = State { servers: (self.servers)(), ..State::default() };
-            for (key, stored) in &records {
-                state.apply(key, Some((&stored.value, stored.version().0)));
-            }
+            let state = store::decode(&records, (self.servers)());
             if let Some(key) = state.unreadable.first() {
                 let why = format!("a newer version wrote {key}; upgrade this server");
                 return Err(AdminError::Refused(why));
