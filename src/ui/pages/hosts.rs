@@ -42,6 +42,15 @@ impl<'a> Host<'a> {
         }
     }
 
+    /// Whether gossip has lost it, or its lease has ended for no known reason.
+    fn is_silent(self) -> bool {
+        match self.member.map(|member| member.status) {
+            Some(2 | 3) => false,
+            Some(4) => true,
+            _ => self.line.is_some_and(|line| line.problem.is_none() && !line.is_up),
+        }
+    }
+
     fn tag(self, name: &str) -> &'a str {
         self.member.and_then(|member| member.tags.get(name)).map_or("", String::as_str)
     }
@@ -166,9 +175,7 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     page.badge = Some(Cell::badge(tone, state));
     let silent = "This host does not answer. It may be off or cut off, or its agent has stopped. If it runs, \
                   \"portolan status\" there says why.";
-    let mut notices = Vec::from_iter(
-        matches!(state, "no answer" | "down").then(|| Notice::new(Tone::Bad, silent)),
-    );
+    let mut notices = Vec::from_iter(host.is_silent().then(|| Notice::new(Tone::Bad, silent)));
     notices.extend(
         line.iter()
             .filter_map(|line| line.problem.as_deref())
