@@ -4,7 +4,9 @@
 
 mod booleans;
 mod crates;
+mod diagnosis;
 mod formats;
+mod map;
 mod string_errors;
 
 use std::collections::{BTreeMap, BTreeSet};
