@@ -73,12 +73,12 @@ pub use reasons::Trouble;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
     Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, FormerContainer, Goal,
-    Handover, HandoverResult, Healing, Health, History, HomeNeed, Host, HostFiles, HostSettings,
-    Image, Instance, JobRun, Journal, KeptServices, Loss, Move, Network, NotedVariables, OnFailure,
-    Options, OrderOptions, OwnData, Phase, Placement, Platform, Policy, Port, Presence,
-    PrimaryRule, Progress, Project, Reach, ReleasePart, Report, Resources, Restart, Role, Rollout,
-    RolloutCheck, RolloutStatus, SLOT, Service, Setback, Spec, Status, Upkeep, Version, Volume,
-    VolumeHost, VolumePattern, Wanted, WhyKept,
+    Handover, HandoverResult, Healing, Health, History, HomeKind, HomeNeed, Host, HostFiles,
+    HostSettings, Image, Instance, JobRun, Journal, KeptServices, Loss, Move, Network,
+    NotedVariables, OnFailure, Options, OrderOptions, OwnData, Phase, Placement, Platform, Policy,
+    Port, Presence, PrimaryRule, Progress, Project, Reach, ReleasePart, Report, Resources, Restart,
+    Role, Rollout, RolloutCheck, RolloutStatus, SLOT, Service, Setback, Spec, Status, Upkeep,
+    Version, Volume, VolumeHost, VolumePattern, Wanted, WhyKept,
 };
 pub use sample::{
     ContainerUse, Disk, HostUse, INTERVALS_MAX, Measurement, SAMPLE_INTERVAL, Sample, Traffic,

@@ -48,7 +48,7 @@ pub use data_home::DataHome;
 pub use former::FormerContainer;
 pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeHost};
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
-pub use placement::{Attribute, Constraint, HomeNeed, OwnData, Placement, Port};
+pub use placement::{Attribute, Constraint, HomeKind, HomeNeed, OwnData, Placement, Port};
 pub use project::{
     Condition, Dependency, Goal, Image, Network, NotedVariables, Project, Restart, Service, Volume,
 };

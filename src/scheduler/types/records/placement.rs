@@ -33,7 +33,7 @@ pub struct Placement {
     pub home: Option<String>,
     /// What kind of reason that is.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub home_for: Option<HomeNeed>,
+    pub home_for: Option<HomeKind>,
     /// Why each copy stays on the host where it was created, such as an anonymous volume.
     pub stays: Option<String>,
     /// What kind of data that is; `None` if that is not known.
@@ -67,8 +67,8 @@ impl Placement {
     /// Keeps the service on the home host. An earlier reason stays.
     pub fn keep_home(&mut self, need: HomeNeed, why: String) {
         if self.home.is_none() {
+            self.home_for = Some(HomeKind { need, why: why.clone() });
             self.home = Some(why);
-            self.home_for = Some(need);
         }
     }
 
@@ -80,25 +80,39 @@ impl Placement {
 
     /// Whether any path keeps the service on the home host.
     pub fn is_home_for_mount(&self) -> bool {
-        matches!(self.home_for, Some(HomeNeed::ProjectPath | HomeNeed::Mount))
+        matches!(self.home_need(), Some(HomeNeed::ProjectPath | HomeNeed::Mount))
     }
 
     /// Whether a path that is relative to the project's folder keeps the service on the home host.
     pub fn is_home_for_project_path(&self) -> bool {
-        self.home_for == Some(HomeNeed::ProjectPath)
+        self.home_need() == Some(HomeNeed::ProjectPath)
+    }
+
+    fn home_need(&self) -> Option<HomeNeed> {
+        self.home_for.as_ref().map(|kind| kind.need)
     }
 
     /// Decodes the placement of a service, and adds the [`Self::home_for`] that earlier releases don't store. So their
     /// record equals today's for the same file, and `up` sees no change after an upgrade.
     pub(super) fn decode<'de, D: Deserializer<'de>>(stored: D) -> Result<Self, D::Error> {
         let mut placement = Self::deserialize(stored)?;
-        placement.home_for = match &placement.home {
-            Some(why) => placement.home_for.or_else(|| Some(HomeNeed::of_earlier_release(why))),
-            // A server of an earlier release keeps the unknown field when it removes the reason.
-            None => None,
-        };
+
+        // A server of an earlier release keeps the unknown field when it replaces or removes the reason.
+        let stored =
+            placement.home_for.take().filter(|kind| Some(&kind.why) == placement.home.as_ref());
+        placement.home_for = stored.or_else(|| {
+            let why = placement.home.clone()?;
+            Some(HomeKind { need: HomeNeed::of_earlier_release(&why), why })
+        });
         Ok(placement)
     }
+}
+
+/// The kind of [`Placement::home`], with the sentence to which it belongs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeKind {
+    need: HomeNeed,
+    why: String,
 }
 
 /// What keeps a service on the home host.
@@ -254,12 +268,22 @@ mod tests {
             (json!({"home": "mounts ../data"}), Some(HomeNeed::ProjectPath)),
             (json!({"home": "mounts /srv"}), Some(HomeNeed::Mount)),
             (json!({"home": "uses a GPU"}), Some(HomeNeed::Other)),
-            (json!({"home": "other words", "home_for": "mount"}), Some(HomeNeed::Mount)),
-            (json!({"home": "mounts ./data", "home_for": "later"}), Some(HomeNeed::Other)),
-            (json!({"home": null, "home_for": "mount"}), None),
+            (
+                json!({"home": "has /srv", "home_for": {"need": "mount", "why": "has /srv"}}),
+                Some(HomeNeed::Mount),
+            ),
+            (
+                json!({"home": "mounts .", "home_for": {"need": "later", "why": "mounts ."}}),
+                Some(HomeNeed::Other),
+            ),
+            (
+                json!({"home": "mounts ./data", "home_for": {"need": "mount", "why": "mounts /srv"}}),
+                Some(HomeNeed::ProjectPath),
+            ),
+            (json!({"home": null, "home_for": {"need": "mount", "why": "mounts /srv"}}), None),
         ] {
             let service: Service = serde_json::from_value(json!({"placement": stored})).unwrap();
-            assert_eq!(service.placement.home_for, expected, "{stored}");
+            assert_eq!(service.placement.home_need(), expected, "{stored}");
         }
     }
 
