@@ -27,8 +27,8 @@ pub enum DeployError {
     StandbyUnknown,
     #[error("x-shared needs a later release on all servers; finish the upgrade first")]
     SharedUnknown,
-    #[error("x-peers needs a later release on all servers; finish the upgrade first")]
-    PeersUnknown,
+    #[error("{key} needs a later release on all servers; finish the upgrade first")]
+    KeyUnknown { key: &'static str },
     #[error("Secrets need a later release on all servers; finish the upgrade first")]
     SecretsUnknown,
     #[error(

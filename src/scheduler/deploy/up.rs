@@ -138,12 +138,7 @@ impl<'a> Up<'a> {
         let mut deployment = snapshot.prepare(&self.selected, context, &images, notify).await?;
         self.apply_options(&mut deployment);
         rescale_kept(snapshot, &mut deployment, notify);
-        // An earlier server would drop the key, and a later leader would then spread the service.
-        let has_peers_key =
-            deployment.services.values().any(|definition| definition.service.has_no_peers);
-        if has_peers_key && !snapshot.hosts.knows_standby {
-            return Err(DeployError::PeersUnknown.into());
-        }
+        check_gated_keys(&snapshot.hosts, &deployment)?;
         // A server of an earlier release would drop the key. It also drops this field of all hosts from its answer.
         let is_old = snapshot.hosts.hosts.values().all(|view| view.host.files.is_none());
         if is_old && deployment.services.values().any(|own| own.service.upkeep.backup.is_some()) {
@@ -252,6 +247,18 @@ fn check_renamed_services(
                 service: name.clone(),
                 orphan: orphan.clone(),
             });
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a key that a server of an earlier release would drop.
+fn check_gated_keys(fleet: &FleetView, deployment: &Deployment) -> Result<(), DeployError> {
+    for definition in deployment.services.values() {
+        for (key, feature) in definition.service.gated_keys() {
+            if !fleet.servers_support(feature) {
+                return Err(DeployError::KeyUnknown { key });
+            }
         }
     }
     Ok(())

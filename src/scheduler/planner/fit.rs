@@ -18,15 +18,19 @@
 //!
 //! The paths are below `src/scheduler`.
 //!
-//! 1. `types/records/placement.rs`: add a field to [`Placement`](fleet_types::Placement), with `skip_serializing_if`.
-//! 2. `deploy/translate/deploy.rs`: fill the field in `add_placement_rules`. `extension` returns the value of an `x-` key.
-//! 3. `deploy/translate/keys.rs`: add the key's row, from which `make docs` generates the manual.
-//! 4. This file: add the sentence to [`Unfit`], and the condition to `suits` or `has_room`. The host's record, settings and
-//!    samples are in `state`. If the rule needs more about the other containers of a host, count that in [`Load`].
-//! 5. `deploy/translate/tests/confinement.txt`: add a line that says whether a token for one project may use the key.
+//! 1. `src/base/versions/lib.rs`: add a `Feature`, because a server of an earlier release would drop the key.
+//! 2. `types/records/placement.rs`: add a field to [`Placement`](fleet_types::Placement), with `skip_serializing_if`, and a row
+//!    to [`Service::gated_keys`].
+//! 3. `deploy/translate/deploy.rs`: fill the field in `add_placement_rules`. `extension` returns the value of an `x-` key, and
+//!    `units` parses sizes and durations.
+//! 4. `deploy/translate/keys.rs`: add the key's row, in alphabetical order.
+//! 5. This file: add the sentence to [`Unfit`], and the condition to `suits` or `has_room`. `state` has the host's record with
+//!    its real figures, and [`State::capacity`] has what containers may reserve there. If the rule needs more about the other
+//!    containers of a host, count that in [`Load`].
 //!
-//! Servers of earlier releases ignore the field, so the key has no effect before they are upgraded. If that could do harm,
-//! also give it a `model::Feature`, and refuse the deployment in `admit` of `controller/admin/handle.rs`.
+//! Then two tests fail until they are followed. `make docs` generates the key's row in the manual, which has a limit of words.
+//! `deploy/translate/tests/confinement.txt` needs a line that says whether a token for one project may use the key.
+//! The history calls a change of the key "other settings", unless `controller/differences.rs` names it.
 
 use fleet_types::limits::CONTAINERS_A_HOST_MAX;
 use fleet_types::{Constraint, Host, Platform, Port, Project, Resources, Service, Standing, State};

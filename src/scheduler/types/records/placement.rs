@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::copy_volumes::VolumePattern;
 use super::host::Resources;
 use super::project::{Service, Volume};
+use crate::Feature;
 
 /// The rules for the hosts of a service. Each reason is a few words for the user, such as "mounts
 /// ./data".
@@ -143,6 +144,14 @@ impl Service {
     /// Whether it can run only on the home host of its project.
     pub fn needs_home(&self) -> bool {
         self.placement.home.is_some() && !self.is_global
+    }
+
+    /// Its keys that a server of an earlier release would drop, each with the feature that all servers need for it.
+    /// `up` refuses these keys until they have it.
+    pub fn gated_keys(&self) -> impl Iterator<Item = (&'static str, Feature)> {
+        // A later leader would spread a service that has lost `x-peers`. The key came with the same version as `x-standby`.
+        let all = [(self.has_no_peers, "x-peers", Feature::Standby)];
+        all.into_iter().filter(|(is_used, ..)| *is_used).map(|(_, key, feature)| (key, feature))
     }
 }
 
