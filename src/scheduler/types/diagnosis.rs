@@ -18,7 +18,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use crate::api::{ContainerView, ProjectView};
-use crate::reasons::{Awaited, Blocker, Hold, Reason, Stuck, Trouble};
+use crate::reasons::{Awaited, Blocker, Hold, Reason, Severity, Stuck, Trouble};
 use crate::records::{
     Assignment, Goal, Instance, Phase, Progress, Project, Report, RolloutStatus, Wanted,
 };
@@ -117,7 +117,8 @@ impl<'a> Placed<'a> {
 
     fn held_back(&self) -> Option<&'a Hold> {
         let hold = self.report.hold.as_ref()?.kind.as_ref()?;
-        (hold.is_problem() && self.instance.wanted == Wanted::Run).then_some(hold)
+        (hold.severity() == Severity::Problem && self.instance.wanted == Wanted::Run)
+            .then_some(hold)
     }
 
     /// A container that was stopped for a transfer gets no order to start while its host is down.

@@ -4,6 +4,7 @@
 //! show problems that are none. So a reason is reported only when it has lasted.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use base::time;
@@ -56,9 +57,12 @@ impl Holds {
     }
 }
 
-/// The data of a standby goes through several states on its way to being open, and that is one wait.
+/// Each call is a wait of its own. The details of other waits may change, as when the data of a standby is on its way to being open.
 fn is_same_wait(earlier: &Hold, present: &Hold) -> bool {
-    matches!((earlier, present), (Hold::Data(_), Hold::Data(_))) || earlier == present
+    match (earlier, present) {
+        (Hold::Call(earlier), Hold::Call(present)) => earlier == present,
+        _ => discriminant(earlier) == discriminant(present),
+    }
 }
 
 fn log(project: &str, name: &str, hold: &Hold) {

@@ -535,10 +535,10 @@ async fn gates_changed(gates: Option<&mut watch::Receiver<Gates>>) {
 fn is_under_way(report: &Report) -> bool {
     let has_result =
         report.rollout_status.as_ref().is_some_and(|(_, status)| *status != RolloutStatus::Pending);
-    // The data of a standby may stay closed for ever.
+    // A start that is held back may stay so for ever.
     let hold = report.hold.as_ref().and_then(|reason| reason.kind.as_ref());
-    let waits_for_data = matches!(hold, Some(Hold::Data(_)));
-    report.order == 0 && report.error.is_none() && !waits_for_data && !has_result
+    let is_held_back = hold.is_some_and(|hold| !hold.is_ordinary());
+    report.order == 0 && report.error.is_none() && !is_held_back && !has_result
 }
 
 /// Whether the reports on an assignment can change while its containers don't.

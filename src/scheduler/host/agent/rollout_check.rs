@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use fleet_types::reasons::{CheckFailure, Reason};
+use fleet_types::reasons::{CheckFailure, Explanation as _, Reason};
 use fleet_types::{Instance, Phase, Report, Restart, RolloutCheck, RolloutStatus, Trouble};
 use tokio::time::Instant;
 
@@ -30,6 +30,30 @@ const LAST_LOOK: Duration = Duration::from_secs(1);
 /// The exit code of a program that the signal to stop has ended.
 const TERMINATED: i64 = 143;
 
+/// Why a container has failed its check. The text follows its name.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("{0}")]
+    Trouble(Trouble),
+    #[error(
+        "listens on no port after two minutes, although the version before it did; if that is right, add a \
+         healthcheck, or stop the service before the update"
+    )]
+    NoPort,
+}
+
+impl Failure {
+    /// The reason as a report has it.
+    fn stored(&self) -> Reason<CheckFailure> {
+        let (sentence, kind) = match self {
+            Self::Trouble(error @ Trouble::Error(_)) => (error.sentence(), CheckFailure::CantStart),
+            Self::Trouble(trouble) => (trouble.sentence(), CheckFailure::DoesntWork),
+            Self::NoPort => (self.to_string().into(), CheckFailure::NoPort),
+        };
+        Reason { sentence, kind: Some(kind) }
+    }
+}
+
 /// What a host remembers of one rollout check. An agent that starts again begins the check again.
 #[derive(Debug, Default)]
 pub(super) struct RolloutChecker {
@@ -40,7 +64,7 @@ pub(super) struct RolloutChecker {
     /// When the container was last seen to be down, or in a new run.
     restarted: Option<Instant>,
     worked: Option<Instant>,
-    failed: Option<(Instant, CheckFailure)>,
+    failed: Option<(Instant, Failure)>,
     has_passed: bool,
 }
 
@@ -84,23 +108,21 @@ impl RolloutChecker {
         let is_down = report.is_some_and(|report| awaits_restart(instance, report));
         self.follow_runs(report, is_down, now);
         let is_late = now >= started + LISTENING_MAX && self.worked.is_none();
-        let trouble =
-            error.map(|error| CheckFailure::Trouble(Trouble::Error(error))).or_else(|| {
-                let report = report?;
-                if self.restarted.is_some_and(|at| at >= allowed_until && now < at + STEADY) {
-                    return Some(CheckFailure::Trouble(Trouble::Restarting));
-                } else if is_down {
-                    return None;
-                }
-                let this_run =
-                    Report { order: instance.order, is_crashing: false, ..report.clone() };
-                let trouble = Trouble::of(instance, &this_run);
-                let has_left = check.must_run && report.phase == Phase::Exited;
-                let trouble = trouble.or(has_left.then_some(Trouble::Exited(report.exit_code)));
-                let lacks_port =
-                    is_late && check.needs_port && report.health.is_none() && !report.is_serving;
-                trouble.map(CheckFailure::Trouble).or(lacks_port.then_some(CheckFailure::NoPort))
-            });
+        let trouble = error.map(|error| Failure::Trouble(Trouble::Error(error))).or_else(|| {
+            let report = report?;
+            if self.restarted.is_some_and(|at| at >= allowed_until && now < at + STEADY) {
+                return Some(Failure::Trouble(Trouble::Restarting));
+            } else if is_down {
+                return None;
+            }
+            let this_run = Report { order: instance.order, is_crashing: false, ..report.clone() };
+            let trouble = Trouble::of(instance, &this_run);
+            let has_left = check.must_run && report.phase == Phase::Exited;
+            let trouble = trouble.or(has_left.then_some(Trouble::Exited(report.exit_code)));
+            let lacks_port =
+                is_late && check.needs_port && report.health.is_none() && !report.is_serving;
+            trouble.map(Failure::Trouble).or(lacks_port.then_some(Failure::NoPort))
+        });
         if self.failed.is_none() || trouble.is_none() && !check.is_update {
             self.failed = trouble.map(|why| (now, why));
         }
@@ -110,7 +132,7 @@ impl RolloutChecker {
             }
             (Some((_, why)), _) => {
                 let steady = self.restarted.map(|at| at + STEADY).filter(|at| *at > now);
-                (RolloutStatus::Failed(Reason::of(why.clone())), steady)
+                (RolloutStatus::Failed(why.stored()), steady)
             }
             (None, None) => {
                 self.started = None;

@@ -185,14 +185,15 @@ impl<R: Runtime> Work<R> {
     /// The call or the pause that the order of a key waits for.
     pub(super) fn hold(&self, key: &Key) -> Option<Hold> {
         let memory = self.memory.get(key)?;
-        if memory.error == Some(RuntimeError::DataClosed) {
+        if memory.error == Some(RuntimeError::DataClosed) && !memory.has_call() {
             return Some(Hold::Data(DataHold::Closed));
         }
         if memory.is_fencing {
             return Some(Hold::Call(Call::Stop));
         }
         if !memory.is_busy {
-            return memory.error.is_some().then_some(Hold::Retry);
+            // The error of a missing image is gone once that is pulled, but its pause goes on.
+            return (memory.failures > 0).then_some(Hold::Retry);
         }
 
         // One task runs the steps of `pre_start` and then the start.
@@ -709,6 +710,23 @@ mod tests {
             after(&mut work, MOMENT).await;
             assert_eq!(work.is_free(&key), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_and_the_next_attempt_each_have_their_own_reason() {
+        let (mut work, key) = starting().await;
+        let memory = work.memory.get_mut(&key).unwrap();
+        memory.error = Some(RuntimeError::DataClosed);
+        assert_eq!(work.hold(&key), Some(Hold::Call(Call::PostStart)));
+
+        let memory = work.memory.get_mut(&key).unwrap();
+        memory.take_in(&key, Err(RuntimeError::DataClosed));
+        assert_eq!(work.hold(&key), Some(Hold::Data(DataHold::Closed)));
+
+        let memory = work.memory.get_mut(&key).unwrap();
+        memory.take_in(&key, Err(RuntimeError::NoImage("pruned".to_owned())));
+        assert!(work.take_missing_image(&key));
+        assert_eq!(work.hold(&key), Some(Hold::Retry));
     }
 
     /// Creates the containers of a project, and begins their starts.

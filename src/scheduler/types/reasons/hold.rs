@@ -48,17 +48,35 @@ pub enum Hold {
     Retry,
 }
 
-/// How serious a [`Hold`] is.
+/// How the readers treat a [`Hold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// A step takes its time. Only `ps`, `up` and the page show it.
+    Ordinary,
+    /// The host also logs it. `status` reports its cause as another problem.
+    Logged,
+    /// The host holds back a start that it could make. `status` and the alerts report that too.
+    Problem,
+}
+
 impl Hold {
-    /// Whether the host holds back a start that it could make. `status` and the alerts report that as a problem.
-    /// The standby of a project has problems of its own.
-    pub fn is_problem(&self) -> bool {
-        matches!(self, Self::LeaseEnding | Self::StrayContainer(_))
+    /// How the readers treat it.
+    pub fn severity(&self) -> Severity {
+        match self {
+            Self::LeaseEnding | Self::StrayContainer(_) => Severity::Problem,
+            Self::Data(_) => Severity::Logged,
+            Self::Template
+            | Self::Image
+            | Self::TakeOver
+            | Self::RolloutCheck
+            | Self::Call(_)
+            | Self::Retry => Severity::Ordinary,
+        }
     }
 
-    /// Whether this is an ordinary step that takes its time.
+    /// Whether it is a step that takes its time.
     pub fn is_ordinary(&self) -> bool {
-        !self.is_problem() && !matches!(self, Self::Data(_))
+        self.severity() == Severity::Ordinary
     }
 }
 

@@ -83,11 +83,6 @@ fn the_reasons_of_a_host_keep_their_names_and_sentences() {
         {"call":"stop"} => waits until the running container has stopped
         "retry" => waits for the next attempt"#,
     );
-    assert_stored::<CheckFailure>(
-        r#"{"trouble":{"error":"hush"}} => can't start: hush
-        {"trouble":{"exited":3}} => has exited with code 3
-        "no_port" => listens on no port after two minutes"#,
-    );
 }
 
 #[test]
@@ -100,7 +95,8 @@ fn a_record_has_the_text_where_earlier_releases_read_it() {
     assert_eq!(stored.get("blocked_details"), None);
     assert_eq!(serde_json::from_value::<Progress>(stored).unwrap(), progress);
 
-    let failure = Reason::of(CheckFailure::Trouble(Trouble::Unhealthy));
+    let failure =
+        Reason { sentence: Trouble::Unhealthy.sentence(), kind: Some(CheckFailure::DoesntWork) };
     let rollout_status = Some((4, RolloutStatus::Failed(failure)));
     let report =
         Report { rollout_status, hold: Some(Reason::of(Hold::Image)), ..Report::default() };

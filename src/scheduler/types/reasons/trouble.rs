@@ -65,23 +65,14 @@ impl Explanation for Trouble {
     }
 }
 
-/// Why a container has failed its rollout check. The text follows its name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+/// How a container has failed its rollout check. The host writes the sentence, and a report has no room for its error a third time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckFailure {
-    /// It can't start, or doesn't work.
-    #[error("{0}")]
-    Trouble(Trouble),
+    /// The Engine or a hook has refused it.
+    CantStart,
+    /// It has exited, keeps restarting, or is unhealthy.
+    DoesntWork,
     /// It has no health check, and doesn't listen.
-    #[error(
-        "listens on no port after two minutes, although the version before it did; if that is right, add a \
-         healthcheck, or stop the service before the update"
-    )]
     NoPort,
-}
-
-impl Explanation for CheckFailure {
-    fn quoted_error(&self) -> Option<&str> {
-        if let Self::Trouble(trouble) = self { trouble.quoted_error() } else { None }
-    }
 }
