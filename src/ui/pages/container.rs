@@ -44,9 +44,9 @@ fn waiting(container: &Placed<'_>) -> Option<Notice> {
     Some(Notice::new(Tone::Busy, &format!("{} {hold}", container.name)))
 }
 
-fn state(container: &ContainerView) -> Cell {
+fn state(container: &ContainerView, placed: &Placed<'_>) -> Cell {
     let ContainerView { instance, report, is_host_up, .. } = container;
-    let diagnosis = container.placed().diagnosis();
+    let diagnosis = placed.diagnosis();
     let is_settled = report.order == instance.order && report.health != Some(Health::Starting);
     let tone = match report.phase {
         _ if diagnosis.is_failing() => Tone::Bad,
@@ -62,13 +62,13 @@ fn state(container: &ContainerView) -> Cell {
 }
 
 /// The name, the state, the processor and the memory.
-pub(super) fn cells(Row { project, container, used, .. }: &Row) -> Vec<Cell> {
+pub(super) fn cells(Row { project, container, used, .. }: &Row, placed: &Placed<'_>) -> Vec<Cell> {
     let memory = used.as_ref().map(|usage| {
         Cell::share(usage.memory, usage.memory_limit.unwrap_or(0), bytes(usage.memory))
     });
     vec![
         Cell::link(&container.name, link(project, &container.name)),
-        state(container),
+        state(container, placed),
         used.as_ref().map_or_default(|usage| Cell::new(processor(usage.millicpus))),
         memory.unwrap_or_default(),
     ]
@@ -87,9 +87,9 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         Link::new(project, named("project", project)),
         Link::new(&it.instance.service, of_service),
     ]);
-    page.badge = Some(state(it));
-    let host = (!it.is_host_up).then(|| Link::new("Open the host", named("host", &it.host)));
     let placed = overview.view.placed(it);
+    page.badge = Some(state(it, &placed));
+    let host = (!it.is_host_up).then(|| Link::new("Open the host", named("host", &it.host)));
     let notice = trouble(&placed).map(|notice| Notice { link: host, ..notice });
     page.add("", Body::Notices(notice.or_else(|| waiting(&placed)).into_iter().collect()));
     let details = timeout(ENGINE_MAX, inspect(visit, it)).await.ok().flatten().unwrap_or_default();

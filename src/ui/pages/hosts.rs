@@ -233,7 +233,7 @@ fn add_containers(
         page.add("", visit.plots.show(format!("host {name}"), used));
     }
     let rows = listing.rows.iter().map(|row| {
-        let mut cells = container::cells(row);
+        let mut cells = container::cells(row, &row.container.placed());
         cells.insert(2, Cell::link(&row.project, named("project", &row.project)));
         cells.push(Cell::default().note(row.container.instance.history.reason.as_str()));
         cells

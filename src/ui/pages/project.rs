@@ -179,7 +179,7 @@ fn add_containers(page: &mut Page, visit: &Visit<'_>, overview: &ProjectOverview
     page.add(title, Body::Table(Table::new(columns, rows)));
     let rows = overview.listing.rows.iter().map(|row| {
         let it = &row.container;
-        let mut cells = container::cells(row);
+        let mut cells = container::cells(row, &view.placed(it));
         cells.insert(2, Cell::link(&it.host, named("host", &it.host)));
         cells.extend([Cell::code(view.ports(it)), Cell::default().note(view.reason(it))]);
         cells

@@ -206,7 +206,8 @@ impl Review<'_> {
         for placed in
             self.copies.iter().filter(|copy| is_job || copy.instance.wanted == Wanted::Keep)
         {
-            match placed.diagnosis().trouble() {
+            // A run that has failed stays so when its host goes down.
+            match (Placed { standing: Standing::Up, ..*placed }).diagnosis().trouble() {
                 Some(trouble @ Trouble::Exited(_)) => {
                     search.add(
                         self.subject(Kind::JobFailed),

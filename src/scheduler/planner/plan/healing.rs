@@ -70,7 +70,7 @@ pub(super) fn heal(updater: &Updater<'_, '_>, draft: &mut Draft<'_>) {
         };
         draft.log(Action::Heal, name, (placed.name, placed.host), &cause);
         let History { reason, moved, has_left_home, .. } = &placed.instance.history;
-        let mut new = updater.new_instance(placed.instance.number, reason.to_string(), draft);
+        let mut new = updater.new_instance(placed.instance.number, reason.clone(), draft);
         new.history.healing =
             Some(Healing { since: None, count: count.saturating_add(1), at: now });
         (new.history.moved, new.history.has_left_home) = (*moved, *has_left_home);

@@ -80,7 +80,7 @@ impl<'a> Updater<'_, 'a> {
 
     fn replacement(&self, old: &Placed<'_>, draft: &mut Draft<'_>) -> Instance {
         let Instance { number, options, rollout, history, .. } = old.instance;
-        let mut new = self.new_instance(*number, history.reason.to_string(), draft);
+        let mut new = self.new_instance(*number, history.reason.clone(), draft);
         new.options.former_name.clone_from(&options.former_name);
         new.luggage.clone_from(&old.instance.luggage);
         new.history.moved = history.moved;
@@ -144,7 +144,7 @@ impl<'a> Updater<'_, 'a> {
         }
         self.progress.preparations -= 1;
         if self.prepared_replacement(old.instance).is_none() {
-            let mut upcoming = self.new_instance(old.instance.number, String::new(), draft);
+            let mut upcoming = self.new_instance(old.instance.number, "".into(), draft);
             upcoming.rollout.predecessor = Some(old.instance.incarnation.clone());
             draft.edit_and_store(old, |next| next.rollout.upcoming = Some(Box::new(upcoming)));
         }

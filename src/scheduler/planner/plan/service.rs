@@ -523,7 +523,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         }
         self.draft.decide_creation(&container.name, host, &reason);
         self.draft.peers.note(self.updater.name, host);
-        let mut new = self.updater.new_instance(container.number, reason.to_string(), self.draft);
+        let mut new =
+            self.updater.new_instance(container.number, reason.to_string().into(), self.draft);
         new.wanted = wanted;
         new.options.runs_pre_start = wanted == Wanted::Run && self.updater.take_pre_start();
         let needs_check = serving.is_some() || service.is_changing();

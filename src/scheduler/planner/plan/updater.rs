@@ -1,5 +1,6 @@
 //! What all decisions about the containers of one service share. `update` explains the terms.
 
+use fleet_types::reasons::Sentence;
 use fleet_types::{Basis, Goal, Instance, RolloutCheck, Service, Spec, Wanted};
 
 use super::dependencies::Gate;
@@ -31,14 +32,14 @@ impl Updater<'_, '_> {
     pub(super) fn new_instance(
         &self,
         number: u32,
-        reason: String,
+        reason: Sentence,
         draft: &mut Draft<'_>,
     ) -> Instance {
         let version = &self.view.target(self.name).version;
         let incarnation = format!("{version}.{:08x}", draft.random() & 0xffff_ffff);
         let service = self.name.to_owned();
         let mut instance = Instance { service, number, incarnation, ..Instance::default() };
-        instance.history.reason = reason.into();
+        instance.history.reason = reason;
         self.made_current(&instance)
     }
 
