@@ -18,12 +18,12 @@ pub fn parse(text: &str) -> Option<bool> {
     }
 }
 
-/// Whether a variable of Docker Compose, such as `COMPOSE_REMOVE_ORPHANS`, is switched on. Its case doesn't matter, and
-/// a text that is no boolean means false.
+/// Whether a variable of Docker Compose, such as `COMPOSE_REMOVE_ORPHANS`, is switched on. Its case and blanks around it
+/// don't matter, and a text that is no boolean means false.
 ///
 /// Source: Docker Compose, `utils.StringToBool`.
 pub fn is_true_in_any_case(text: &str) -> bool {
-    parse(&text.to_ascii_lowercase()) == Some(true)
+    parse(&text.trim().to_ascii_lowercase()) == Some(true)
 }
 
 #[cfg(test)]

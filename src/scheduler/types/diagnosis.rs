@@ -11,7 +11,8 @@
 //! A diagnosis has two parts, because a container can be unhealthy and unable to move at once: what is wrong with it, and what
 //! its next step waits for. Each reader chooses its own words, and how long a fault must last until it counts.
 //!
-//! A container without a host has neither an order nor a report. [`Progress::unplaced`] has its reason.
+//! A container without a host has neither an order nor a report. [`Progress::unplaced`] has its reason. A reader that names a
+//! whole service, and not each of its containers, takes the reason from [`Progress`] too.
 //! [`reasons`](crate::reasons) says how to add a reason.
 
 use std::fmt;

@@ -7,17 +7,20 @@
 //!
 //! # A new field of a Consul record
 //!
-//! 1. Add a [`Feature`](super::Feature) in `src/base/versions/lib.rs`, with the version of the next release.
+//! 1. Add a [`Feature`](super::Feature) in `src/base/versions/lib.rs`, with `SERVER_VERSION`. Raise that first if a
+//!    release already has it.
 //! 2. Add the field to the record, and mark it as [`Added`](crate::codec::Added). The default of its type means unset.
 //!
 //!    ```text
-//!    /// The path of its Unix socket. Empty if it has none.
-//!    #[serde(default, with = "crate::codec::Added::<{ super::Feature::SocketPaths.version() }>")]
-//!    pub socket_path: String,
+//!    /// The team that owns it. Empty if it has none.
+//!    #[serde(default, with = "crate::codec::Added::<{ super::Feature::Owners.version() }>")]
+//!    pub owner: String,
 //!    ```
-//! 3. Read it from the request.
-//! 4. Show it in the answer.
-//! 5. Run the test in this file with `UPDATE_GOLDENFILES=1`, which adds a line to `src/base/core/formats.pins`.
+//! 3. Read it from the request. For a service, also add its key to `SERVICE_KEYS` in `src/cluster/config/definitions.rs`, so
+//!    that configuration files may have it.
+//! 4. Show it in each form of the answer; a service has three. Leave it out while it is unset, because clients compare hashes.
+//!
+//! Then run the test in this file with `UPDATE_GOLDENFILES=1`, which adds a line to `src/base/core/formats.pins`.
 //!
 //! | record | step 2, in this folder | step 3 | step 4, in `src/protocols/http/api` |
 //! |---|---|---|---|
@@ -25,14 +28,15 @@
 //! | a session | `SessionSpec` in `session.rs` | `spec` in `src/protocols/http/api/session.rs` | `wire/session.rs` |
 //!
 //! The other records grow in the same way, but have several decoders. For a node or a check, also extend the
-//! comparison in `src/discovery/agent/sync.rs`.
+//! comparison in `src/discovery/agent/sync.rs`. `?filter=` finds a field only through `src/protocols/http/api/filter`.
+//! A field that Consul has too is imported by `src/store/snapshot/consul`, and may be in a list of ignored ones so far.
 //!
 //! The store, the gate and the agent's files need no change:
 //!
 //! - Old data is read with the field unset. While it is unset, a record keeps its old bytes, so an upgrade can be
 //!   rolled back.
 //! - A row, a command or a reply in which it is set begins with the feature's version instead of 1. The leader refuses
-//!   such a command until all servers have that version.
+//!   such a command until all servers have that version. An agent accepts such a registration, and syncs it afterwards.
 //! - A release without the field refuses these bytes, and never misreads them. That includes an agent that isn't
 //!   upgraded yet and reads the record. So set the field only if the client has asked for it.
 //!
@@ -51,7 +55,8 @@
 //!   one are found without that, and `tests/tidy` reports a type that has no pin.
 //! - The gate doesn't look into the operations of etcd and ZooKeeper, or into the messages of `raft` and gossip. A new
 //!   operation also raises [`Machine::VERSION`](crate::space::Machine::VERSION).
-//! - The records of the scheduler, the network and the tokens are JSON, so a new field only needs a default.
+//! - The records of the scheduler, the network and the tokens are JSON, so a new field only needs a default. The samples
+//!   of hosts are the exception: they are positional.
 
 #[cfg(test)]
 mod tests {
