@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn variables_of_compose_ignore_case_and_are_off_by_default() {
-        for (texts, wanted) in [("1,T,true,tRUE", true), (",0,False,yes,on", false)] {
+        for (texts, wanted) in [("1,T,true,tRUE, true ", true), (",0,False,yes,on", false)] {
             for text in texts.split(',') {
                 assert_eq!(is_true_in_any_case(text), wanted, "{text:?}");
             }

@@ -89,7 +89,8 @@ impl Placement {
         self.home_need() == Some(HomeNeed::ProjectPath)
     }
 
-    fn home_need(&self) -> Option<HomeNeed> {
+    /// The kind of [`Self::home`].
+    pub fn home_need(&self) -> Option<HomeNeed> {
         self.home_for.as_ref().map(|kind| kind.need)
     }
 

@@ -186,7 +186,7 @@ fn a_record_without_the_kind_of_its_reason_is_the_same_service() {
     ] {
         let translated = Folder::new().translate(keys, "", &at_home()).unwrap();
         let service = &translated.deployment.services["a"].service;
-        assert_eq!(service.placement.home_for, Some(need), "{keys}");
+        assert_eq!(service.placement.home_need(), Some(need), "{keys}");
 
         let mut stored = serde_json::to_value(service).unwrap();
         stored["placement"].as_object_mut().unwrap().remove("home_for").unwrap();
