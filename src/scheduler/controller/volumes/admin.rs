@@ -6,7 +6,7 @@ use base::model::{Feature, Unavailable};
 use base::time;
 use client::Raw;
 use fleet_types::volumes::{Conversion, Transfer, Transfers, VolumeChange, VolumeView, view};
-use fleet_types::{State, keys};
+use fleet_types::keys;
 use futures::future::BoxFuture;
 use planner::transfers::{apply, remappable};
 use tokio::time::{sleep, timeout};
