@@ -10,7 +10,7 @@ use std::time::Duration;
 use fleet_types::limits::SINGLETON_DELAY;
 use fleet_types::volumes::{Step, Transfer};
 use fleet_types::{
-    Assignment, Instance, OwnData, Project, Report, Service, Standing, State, Wanted,
+    Assignment, Instance, OwnData, Port, Project, Report, Service, Standing, State, Wanted,
 };
 
 use crate::fit::Rules;
@@ -34,6 +34,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
     else {
         return Vec::new();
     };
+
     let (none, no_assignment) = (BTreeMap::new(), Assignment::default());
     let before = state.assignments.get(&plan.project).unwrap_or(&none);
     let checker = Checker { state, plan, project };
@@ -41,21 +42,19 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
     let mut report = |container: &str, host: &str, rule| {
         violations.push(Violation { container: container.to_owned(), host: host.to_owned(), rule });
     };
+
     for (host, after) in &plan.assignments {
         let before = before.get(host).unwrap_or(&no_assignment);
         for (name, old) in &before.instances {
-            let renamed = || {
-                after
-                    .instances
-                    .values()
-                    .find(|instance| instance.options.former_name.as_ref() == Some(name))
-            };
-            let new = after.instances.get(name).or_else(renamed);
+            let new = after.instances.get(name).or_else(|| find_renamed(after, name));
             checker.of_old(host, name, old, new).unwrap_or_else(|rule| report(name, host, rule));
         }
+
         for (name, new) in &after.instances {
-            let former = || before.instances.get(new.options.former_name.as_ref()?);
-            let old = before.instances.get(name).or_else(former);
+            let old = before
+                .instances
+                .get(name)
+                .or_else(|| before.instances.get(new.options.former_name.as_ref()?));
             checker.of_new(host, old, new).unwrap_or_else(|rule| report(name, host, rule));
             if old.is_none_or(|old| old.wanted.is_leaving())
                 && checker.shares_port(after, name, new)
@@ -63,6 +62,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
                 report(name, host, "another container has its port");
             }
         }
+
         for volume in &after.delete_volumes {
             let is_own = project.volumes.get(volume).is_some_and(|record| !record.is_external);
             if !(is_own && project.deletes_volumes && project.is_ending) {
@@ -70,6 +70,7 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
             }
         }
     }
+
     let unchanged = before.iter().filter(|(host, _)| !plan.assignments.contains_key(*host));
     let (mut names, mut singletons, mut jobs) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (host, assignment) in unchanged.chain(&plan.assignments) {
@@ -87,6 +88,11 @@ pub fn check(state: &State, plan: &Plan) -> Vec<Violation> {
     violations
 }
 
+fn find_renamed<'a>(assignment: &'a Assignment, former_name: &str) -> Option<&'a Instance> {
+    let mut instances = assignment.instances.values();
+    instances.find(|instance| instance.options.former_name.as_deref() == Some(former_name))
+}
+
 struct Checker<'a> {
     state: &'a State,
     plan: &'a Plan,
@@ -101,6 +107,10 @@ fn require(holds: bool, rule: &'static str) -> Rule {
 
 fn volumes_of(service: &Service, number: u32) -> impl Iterator<Item = String> {
     service.placement.volumes.iter().cloned().chain(service.volumes_of_copy(number))
+}
+
+fn is_purged(instance: &Instance) -> bool {
+    instance.wanted == Wanted::Purge
 }
 
 impl Checker<'_> {
@@ -213,14 +223,14 @@ impl Checker<'_> {
         let may_purge = self.project.deletes_volumes
             || new.run.is_some()
             || self.project.purged.contains(&new.service);
-        let purges = |instance: &Instance| instance.wanted == Wanted::Purge;
         require(
-            !purges(new) || may_purge || old.is_some_and(purges),
+            !is_purged(new) || may_purge || old.is_some_and(is_purged),
             "its volumes would be deleted",
         )?;
         if self.completed_move(new).is_some_and(|transfer| transfer.to == host) {
             return Ok(());
         }
+
         let starts = new.wanted == Wanted::Run && old.is_none_or(|old| old.order != new.order);
         let service = self.project.services.get(&new.service).filter(|_| starts);
         let first = service.and_then(|service| service.restored_copy);
@@ -228,6 +238,7 @@ impl Checker<'_> {
             first.is_none_or(|first| first == new.number),
             "it would start before the restored replica",
         )?;
+
         let mut volumes = service.into_iter().flat_map(|service| volumes_of(service, new.number));
         let is_held = volumes.any(|name| self.state.transfers.holding(&name).is_some());
         let mut open = self.state.transfers.open();
@@ -238,7 +249,10 @@ impl Checker<'_> {
                     .any(|moved| moved.number == new.number)
             });
         require(!is_held && !is_moved, "it would start while its volume is transferred")?;
-        if let Some(standby) = self.standby().filter(|own| starts && own.is_user(&new.service)) {
+
+        if let Some(standby) =
+            self.standby().filter(|standby| starts && standby.is_user(&new.service))
+        {
             let machine = self.state.hosts.get(host).map(|record| &record.id);
             require(machine == Some(&standby.active.id), "its host is not the active host")?;
             require(standby.switch.is_none(), "it would start while its data moves")?;
@@ -250,6 +264,7 @@ impl Checker<'_> {
         if let Some(service) = service {
             self.has_volumes(host, service.volumes_of_copy(new.number))?;
         }
+
         if old.is_some_and(|old| old.incarnation == new.incarnation) {
             return Ok(());
         }
@@ -328,14 +343,17 @@ impl Checker<'_> {
     }
 
     fn shares_port(&self, assignment: &Assignment, name: &str, new: &Instance) -> bool {
-        let ports = |instance: &Instance| {
-            let service = self.project.services.get(&instance.service);
-            let active = service.filter(|_| instance.wanted.is_active());
-            active.map_or(&[][..], |service| &service.placement.ports)
-        };
-        ports(new).iter().any(|port| {
+        self.active_ports(new).iter().any(|port| {
             let others = assignment.instances.iter().filter(|(other, _)| *other != name);
-            others.flat_map(|(_, other)| ports(other)).any(|other| other.collides_with(port))
+            others
+                .flat_map(|(_, other)| self.active_ports(other))
+                .any(|other| other.collides_with(port))
         })
+    }
+
+    fn active_ports(&self, instance: &Instance) -> &[Port] {
+        let service = self.project.services.get(&instance.service);
+        let active = service.filter(|_| instance.wanted.is_active());
+        active.map_or(&[][..], |service| &service.placement.ports)
     }
 }

@@ -12,7 +12,7 @@ use super::copy_pins::ServicePins;
 use super::gathering::Gathering;
 use super::loads::Loads;
 use super::peers::PeerHosts;
-use super::view::{Placed, PlanningView, mix};
+use super::view::{PlanningView, mix};
 use crate::fit::Zone;
 use crate::reasons::{NoHostFits, Preference, UnfitHost, WhyHere};
 
@@ -65,18 +65,25 @@ impl<'s, 'a> Chooser<'s, 'a> {
             copies_by_values: BTreeMap::new(),
             refusals: Vec::new(),
         };
-        let counts = |copy: &&Placed<'_>| !view.may_abandon(copy) && copy.instance.run.is_none();
-        for placed in view.copies(name).iter().filter(counts) {
+
+        let counted = view
+            .copies(name)
+            .iter()
+            .filter(|copy| !view.may_abandon(copy) && copy.instance.run.is_none());
+        for placed in counted {
             chooser.count(placed.host);
         }
+
         // These copies have data, and get their containers there.
         let returning = pins.own.iter().filter(|(number, _)| view.copy(name, **number).is_none());
         for host in returning.filter_map(|(_, pin)| pin.host) {
             chooser.count(host);
         }
+
         if service.placement.gathers() && chooser.copies_by_host.is_empty() {
             chooser.gathering = Some(Gathering::of(view, loads, seed));
         }
+
         for host in view.state.hosts.keys() {
             match view.rules(service).admits(host) {
                 Ok(()) => chooser.offer(host, loads),
@@ -98,24 +105,29 @@ impl<'s, 'a> Chooser<'s, 'a> {
 
     /// Takes a place on the best host, and returns it with the reason.
     pub(super) fn take(&mut self, loads: &mut Loads<'a>) -> Option<(&'a str, WhyHere<'a>)> {
-        let crowding = |values: &Zone<'a>| -> Vec<u32> {
-            let of = |length| self.copies_by_values.get(&values[..length]).copied().unwrap_or(0);
-            (1..=values.len()).map(of).collect()
-        };
         let best = self.heaps.iter().min_by_key(|(values, heap)| {
-            (crowding(values), heap.peek().map(|Reverse(rank)| *rank))
+            (self.crowding(values), heap.peek().map(|Reverse(rank)| *rank))
         });
         let values = best?.0.clone();
+
         let heap = self.heaps.get_mut(&values)?;
         let Reverse(rank) = heap.pop()?;
         if heap.is_empty() {
             self.heaps.remove(&values);
         }
+
         let reason = self.reason(rank, loads);
         loads.of(rank.host).add(self.name, self.service);
         self.count(rank.host);
         self.offer(rank.host, loads);
         Some((rank.host, reason))
+    }
+
+    /// How many copies share the first value of a zone, its first two values, and so on.
+    fn crowding(&self, values: &Zone<'a>) -> Vec<u32> {
+        (1..=values.len())
+            .map(|length| self.copies_by_values.get(&values[..length]).copied().unwrap_or(0))
+            .collect()
     }
 
     fn reason(&self, rank: Rank<'_>, loads: &mut Loads<'a>) -> WhyHere<'a> {

@@ -26,15 +26,18 @@ impl Gate {
 
 /// The gate that is furthest from being open.
 fn worst(gates: impl Iterator<Item = Gate>) -> Gate {
-    let rank = |gate: &Gate| match gate {
+    gates.max_by_key(distance_from_open).unwrap_or(Gate::Open)
+}
+
+fn distance_from_open(gate: &Gate) -> u8 {
+    match gate {
         Gate::Open => 0,
         Gate::Waiting(_) => 1,
         // Services in a cycle would otherwise keep passing their reasons to each other.
         Gate::Blocked(DependencyFailure::Blocked { .. }) => 2,
         Gate::Blocked(DependencyFailure::HostDown { .. }) => 4,
         Gate::Blocked(_) => 3,
-    };
-    gates.max_by_key(rank).unwrap_or(Gate::Open)
+    }
 }
 
 pub(super) fn gate<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
@@ -44,13 +47,13 @@ pub(super) fn gate<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
 /// The gate for what the fleet does by itself. One copy of a dependency that works is enough.
 pub(super) fn gate_of_upkeep<'a>(view: &PlanningView<'a>, service: &'a Service) -> Gate {
     gate_unless(view, service, |name, dependency, _| {
-        let works = |copy: &Placed<'_>| {
-            copy.standing == Standing::Up
-                && copy.is_working()
-                && meets(copy, dependency.condition) == Ok(true)
-        };
-        !dependency.is_attached && view.copies(name).iter().any(works)
+        !dependency.is_attached
+            && view.copies(name).iter().any(|copy| works_and_meets(copy, dependency.condition))
     })
+}
+
+fn works_and_meets(copy: &Placed<'_>, condition: Condition) -> bool {
+    copy.standing == Standing::Up && copy.is_working() && meets(copy, condition) == Ok(true)
 }
 
 /// The gate for containers that only the transfer of a volume has stopped. They wait for a dependency that
@@ -85,6 +88,7 @@ fn of_dependency<'a>(
     if service.goal == Goal::Stopped {
         return Gate::Open;
     }
+
     let copies = view.copies(name);
     let waiting = Gate::Waiting(Awaited::Dependency { service: name.to_owned(), condition });
     let progress = view.state.progress.get(view.name);
@@ -92,6 +96,7 @@ fn of_dependency<'a>(
     if let Some(why) = progress.and_then(|progress| progress.blocked.get(name)) {
         return Gate::Blocked(DependencyFailure::Blocked { why: why.sentence.clone() });
     }
+
     let least = service.upkeep.autoscale.map_or(service.replicas, |rule| rule.min);
     // A service with a primary does its work without the copies of a lost host.
     let has_primary = service.primary.is_some() && primary(view, name).is_some();
@@ -106,14 +111,16 @@ fn of_dependency<'a>(
             waiting
         };
     }
-    let counts = |placed: &&Placed<'_>| !is_elastic || placed.standing == Standing::Up;
+
     let needs_primary = service.primary.is_some()
         && condition == Condition::Healthy
         && service.goal == Goal::Running
         && !copies.is_empty();
     let of_role =
         (needs_primary && !has_primary).then(|| Gate::Waiting(Awaited::Primary(name.to_owned())));
-    let of_copies = copies.iter().filter(counts).map(|placed| {
+
+    let counted = copies.iter().filter(|placed| !is_elastic || placed.standing == Standing::Up);
+    let of_copies = counted.map(|placed| {
         if service.goal == Goal::Created {
             let exists = placed.is_order_done() && !placed.report.id.is_empty();
             return if exists { Gate::Open } else { waiting.clone() };
@@ -135,6 +142,7 @@ fn of_dependency<'a>(
             Ok(false) => waiting.clone(),
         }
     });
+
     worst(of_role.into_iter().chain(of_copies))
 }
 
@@ -168,14 +176,18 @@ fn still_needed<'a>(view: &PlanningView<'a>) -> BTreeSet<&'a str> {
         may_run && placed.standing == Standing::Up && placed.report.error.is_none()
     });
     let running: BTreeSet<_> = running.map(|placed| placed.instance.service.as_str()).collect();
-    let stops = |service: &&Service| project.is_ending || service.goal == Goal::Stopped;
+
     // In a cycle, a service must not wait for itself. Of two dependents, one is always another service.
     let mut needed_by = BTreeMap::<&str, BTreeSet<&str>>::new();
     for dependent in running {
         // A dependent that has ended, such as a migration, passes the need of its own dependents on.
         let mut next = vec![dependent];
         while let Some(name) = next.pop() {
-            let Some(service) = project.services.get(name).filter(stops) else { continue };
+            let Some(service) = project.services.get(name) else { continue };
+            if !project.is_ending && service.goal != Goal::Stopped {
+                continue;
+            }
+
             for needed in service.depends_on.keys().filter(|needed| *needed != dependent) {
                 let known = needed_by.entry(needed).or_default();
                 if known.len() < 2 && known.insert(dependent) {
@@ -184,5 +196,6 @@ fn still_needed<'a>(view: &PlanningView<'a>) -> BTreeSet<&'a str> {
             }
         }
     }
+
     needed_by.into_keys().collect()
 }

@@ -57,11 +57,13 @@ impl<'a> Gathering<'a> {
         let services = view.project.services.iter().map(|(name, service)| (&**name, service));
         let members: Vec<_> = services.filter(|(_, service)| is_member(view, service)).collect();
         let present = count_by_host(view, &members);
-        let rank = |(host, record): (&'a String, &'a fleet_types::Host)| {
+
+        let mut ranks = Vec::with_capacity(state.hosts.len());
+        for (host, record) in &state.hosts {
             let (host, load) = (host.as_str(), loads.of(host));
             let fits = fits_all(view, &members, host, load.clone());
             let members = present.get(host).copied().unwrap_or(0);
-            Rank {
+            ranks.push(Rank {
                 is_closed: state.standing(host) != fleet_types::Standing::Up
                     || state.is_drained(host),
                 is_short_of_memory: record.used.memory / MEMORY_FULL > record.capacity.memory / 100,
@@ -72,10 +74,10 @@ impl<'a> Gathering<'a> {
                 fullness: load.fullness(state, host),
                 luck: mix(seed, host),
                 host,
-            }
-        };
-        let mut ranks: Vec<_> = state.hosts.iter().map(rank).collect();
+            });
+        }
         ranks.sort_unstable();
+
         let is_short = ranks.iter().any(|rank| rank.host == home && rank.is_short_of_memory);
         Self {
             places: ranks.iter().enumerate().map(|(at, rank)| (rank.host, at)).collect(),
@@ -120,15 +122,20 @@ fn count_by_host<'a>(
     let mut counts = BTreeMap::new();
     for &(name, service) in members {
         let at_home = service.placement.home.as_ref().map(|_| view.project.home.as_str());
-        let of_volume = || volumes(view, service).find_map(|name| view.state.volumes.get(name));
         let host = at_home
-            .or_else(|| Some(&of_volume()?.host))
+            .or_else(|| host_of_volumes(view, service))
             .or_else(|| Some(view.copies(name).first()?.host));
         if let Some(host) = host {
             *counts.entry(host).or_default() += 1;
         }
     }
     counts
+}
+
+/// The host of the first volume of a service that has one.
+fn host_of_volumes<'a>(view: &PlanningView<'a>, service: &'a Service) -> Option<&'a str> {
+    let record = volumes(view, service).find_map(|name| view.state.volumes.get(name))?;
+    Some(&record.host)
 }
 
 /// Whether a host could reserve enough for all of these services that may run there. A port that is taken

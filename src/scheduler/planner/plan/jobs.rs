@@ -143,18 +143,19 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
     ) {
         let Updater { view, name, .. } = self.updater;
         let now = view.state.now;
-        let show =
-            |time: Option<u64>| time.map_or_else(|| "no time".to_owned(), |time| table.show(time));
+
         if mark.cron.as_ref() != Some(cron) || mark.until > now + AHEAD_MAX {
             (mark.cron, mark.until) = (Some(cron.clone()), now);
-            let why = Cause::FirstRun(show(table.after(now)));
+            let why = Cause::FirstRun(show_time(table, table.after(now)));
             self.draft.log(Action::Schedule, name, (name, ""), &why);
         }
+
         let earliest = now.saturating_sub(LATENESS_MAX);
-        let is_due = |time: &u64| *time <= now && !self.draft.is_dry_run;
-        let due = table.after(mark.until.max(earliest)).filter(is_due);
-        let expired = table.after(mark.until).filter(|first| is_due(first) && *first <= earliest);
+        let due = table.after(mark.until.max(earliest)).filter(|time| self.is_due(*time));
+        let expired =
+            table.after(mark.until).filter(|first| self.is_due(*first) && *first <= earliest);
         let too_late = expired.map(|first| (first, earliest, Missed::TooLate));
+
         // The first time that is left out, the last one, and why.
         let skipped = match (due, open) {
             (None, _) => too_late,
@@ -178,6 +179,7 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 too_late
             }
         };
+
         if let Some((time, until, why)) = skipped {
             let skipped = SkippedRun { time: table.show(time), why };
             self.draft.log(Action::Skip, name, (name, ""), &Cause::Skipped(skipped.clone()));
@@ -185,9 +187,15 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
             (mark.until, mark.stall) =
                 (until, (now >= began + LATENESS_MAX).then(|| skipped.to_string()));
         }
+
         let next = table.after(mark.until.max(now));
         self.draft.wake_at(next.unwrap_or(u64::MAX));
-        self.draft.plan.progress.scheduled.insert(name.to_owned(), show(next));
+        self.draft.plan.progress.scheduled.insert(name.to_owned(), show_time(table, next));
+    }
+
+    /// Whether the time of a run has come. In a dry run, it never has.
+    fn is_due(&self, time: u64) -> bool {
+        time <= self.updater.view.state.now && !self.draft.is_dry_run
     }
 
     /// Returns whether the run has a host.
@@ -249,13 +257,19 @@ fn has_begun(placed: &Placed<'_>) -> bool {
         || is_own && !placed.report.started_at.is_empty()
 }
 
+fn show_time(table: &Timetable, time: Option<u64>) -> String {
+    time.map_or_else(|| "no time".to_owned(), |time| table.show(time))
+}
+
 /// Forgets the bookmarks of services that no longer have a schedule.
 pub(super) fn forget_schedules(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
-    let is_job = |name: &String| {
-        view.project.services.get(name).is_some_and(|service| service.cron.is_some())
-    };
     let stored = view.state.journals.get(view.name);
-    if stored.is_some_and(|journal| !journal.schedules.keys().all(is_job)) {
-        draft.journal().schedules.retain(|name, _| is_job(name));
+    if stored.is_some_and(|journal| !journal.schedules.keys().all(|name| has_schedule(view, name)))
+    {
+        draft.journal().schedules.retain(|name, _| has_schedule(view, name));
     }
+}
+
+fn has_schedule(view: &PlanningView<'_>, name: &str) -> bool {
+    view.project.services.get(name).is_some_and(|service| service.cron.is_some())
 }

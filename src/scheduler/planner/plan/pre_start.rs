@@ -28,16 +28,8 @@ impl PreStart {
             return Self::Done;
         }
 
-        let counts = |copy: &&Placed<'_>| {
-            copy.standing == Standing::Up
-                && matches!(copy.instance.wanted, Wanted::Run | Wanted::Keep)
-                && !view.is_outdated(copy.instance)
-                && !copy.has_failed_update()
-        };
-        let mut copies = view.copies(name).iter().filter(counts);
-        let has_steps =
-            |copy: &&Placed<'_>| copy.instance.options.runs_pre_start && !copy.is_order_done();
-        if let Some(copy) = copies.clone().find(has_steps) {
+        let mut copies = view.copies(name).iter().filter(|copy| counts_as_started(view, copy));
+        if let Some(copy) = copies.clone().find(|copy| has_unfinished_steps(copy)) {
             let has_failed = copy.report.failed_order == Some(copy.instance.order);
             return Self::UnderWay(if has_failed {
                 Gate::Blocked(DependencyFailure::PreStart { container: copy.name.to_owned() })
@@ -47,13 +39,7 @@ impl PreStart {
         }
 
         // The loss of a host is no command.
-        let is_lost = |copy: &Placed<'_>| {
-            copy.standing != Standing::Up
-                && copy.instance.wanted == Wanted::Run
-                && copy.is_order_done()
-                && view.is_current(service, copy.instance)
-        };
-        if view.copies(name).iter().any(is_lost) {
+        if view.copies(name).iter().any(|copy| has_lost_its_host(view, service, copy)) {
             return Self::Done;
         }
 
@@ -66,6 +52,25 @@ impl PreStart {
             Self::Due
         }
     }
+}
+
+fn counts_as_started(view: &PlanningView<'_>, copy: &Placed<'_>) -> bool {
+    copy.standing == Standing::Up
+        && matches!(copy.instance.wanted, Wanted::Run | Wanted::Keep)
+        && !view.is_outdated(copy.instance)
+        && !copy.has_failed_update()
+}
+
+fn has_unfinished_steps(copy: &Placed<'_>) -> bool {
+    copy.instance.options.runs_pre_start && !copy.is_order_done()
+}
+
+/// Whether a copy was started as the last command asked, and its host is no longer up.
+fn has_lost_its_host(view: &PlanningView<'_>, service: &Service, copy: &Placed<'_>) -> bool {
+    copy.standing != Standing::Up
+        && copy.instance.wanted == Wanted::Run
+        && copy.is_order_done()
+        && view.is_current(service, copy.instance)
 }
 
 impl Updater<'_, '_> {

@@ -20,8 +20,6 @@ pub(super) struct RolloutProgress {
 
 impl RolloutProgress {
     pub(super) fn of(view: &PlanningView<'_>, name: &str, service: &Service) -> Self {
-        let copies = || view.copies(name).iter().filter(|copy| copy.standing == Standing::Up);
-        let coming_up = || copies().filter(|copy| is_coming_up(view, copy));
         let fatal = fatal_failure(view, name, service);
         let is_halted = fatal.is_some();
 
@@ -33,9 +31,11 @@ impl RolloutProgress {
                 && view.successor(copy).is_none()
         });
         // These are replaced without a turn. A copy that works may be all that is left until they are back.
-        let broken = copies().filter(|copy| view.is_outdated(copy.instance) && !copy.is_working());
+        let broken = copies_on_up_hosts(view, name)
+            .filter(|copy| view.is_outdated(copy.instance) && !copy.is_working());
         let away = copies_away(view, service);
-        let out_of_service = coming_up().count() + moving.count() + broken.count() + away.len();
+        let out_of_service =
+            copies_coming_up(view, name).count() + moving.count() + broken.count() + away.len();
 
         let parallelism = service.policy().parallelism as usize;
         let turns = if service.goal == Goal::Created {
@@ -47,16 +47,31 @@ impl RolloutProgress {
         } else {
             parallelism.saturating_sub(out_of_service)
         };
+
         Self {
             turns,
             preparations: if is_halted { 0 } else { parallelism },
             failure: fatal
-                .or_else(|| coming_up().find_map(why_not_working))
+                .or_else(|| copies_coming_up(view, name).find_map(why_not_working))
                 .or(away.into_iter().next()),
-            are_all_checked: copies()
+            are_all_checked: copies_on_up_hosts(view, name)
                 .all(|copy| !view.is_outdated(copy.instance) && is_checked(copy)),
         }
     }
+}
+
+fn copies_on_up_hosts<'v, 'a>(
+    view: &'v PlanningView<'a>,
+    name: &str,
+) -> impl Iterator<Item = &'v Placed<'a>> {
+    view.copies(name).iter().filter(|copy| copy.standing == Standing::Up)
+}
+
+fn copies_coming_up<'v, 'a>(
+    view: &'v PlanningView<'a>,
+    name: &str,
+) -> impl Iterator<Item = &'v Placed<'a>> {
+    copies_on_up_hosts(view, name).filter(move |copy| is_coming_up(view, copy))
 }
 
 /// The copies whose data is on hosts that are not up. No other host can run them, and the rest may need each other.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
-use fleet_types::{Goal, Standing, Trouble, Wanted};
+use fleet_types::{Goal, Service, Standing, Trouble, Wanted};
 
 use super::anonymous::needs_last_look;
 use super::dependencies::{gate, is_still_needed};
@@ -81,22 +81,8 @@ pub(super) fn finish_retirements<'a>(
         });
         let serves = placed.standing == Standing::Up && placed.report.phase.is_alive();
         let successor = view.successor(placed);
-        let may_end = |service| {
-            successor.filter(|next| next.standing == Standing::Up).is_some_and(|next| {
-                match next.instance.wanted {
-                    // It may start only after this one has ended, and has its image by now.
-                    Wanted::Prepare => {
-                        let may_start = next.instance.history.has_run
-                            && view.is_current(service, next.instance)
-                            || gate(view, service).is_open();
-                        let waits = view.must_end_first(placed, service);
-                        next.is_order_done() && may_start && waits
-                    }
-                    _ => next.is_ready(),
-                }
-            })
-        };
-        if !serves || service.is_none_or(may_end) {
+
+        if !serves || service.is_none_or(|service| may_end(view, service, placed, successor)) {
             let why = successor.map_or(Cause::LeavesHost, |next| Cause::MovesTo(next.host));
             remove(view, placed, &why, draft);
             services.insert(name);
@@ -105,6 +91,25 @@ pub(super) fn finish_retirements<'a>(
         }
     }
     services
+}
+
+/// Whether the successor of a retiring container is far enough for that container to end.
+fn may_end<'a>(
+    view: &PlanningView<'a>,
+    service: &'a Service,
+    placed: &Placed<'_>,
+    successor: Option<&Placed<'_>>,
+) -> bool {
+    let Some(next) = successor.filter(|next| next.standing == Standing::Up) else { return false };
+    if next.instance.wanted != Wanted::Prepare {
+        return next.is_ready();
+    }
+
+    // The successor may start only after this container has ended, and has its image by now.
+    let may_start = next.instance.history.has_run && view.is_current(service, next.instance)
+        || gate(view, service).is_open();
+    let waits = view.must_end_first(placed, service);
+    next.is_order_done() && may_start && waits
 }
 
 /// Whether a container runs on because its successor has failed or waits for dependencies. No start may wait
@@ -158,22 +163,25 @@ fn may_go(view: &PlanningView<'_>, copy: &Placed<'_>, draft: &mut Draft<'_>) -> 
         draft.plan.progress.busy_services.insert(copy.instance.service.clone());
         return false;
     }
-    let goes_on = |service: &&fleet_types::Service| {
-        !project.is_ending && service.goal == Goal::Running && service.replicas > 0
-    };
-    let Some(service) = project.services.get(&copy.instance.service).filter(goes_on) else {
+
+    let Some(service) = project.services.get(&copy.instance.service) else { return true };
+    let goes_on = !project.is_ending && service.goal == Goal::Running && service.replicas > 0;
+    if !goes_on {
         return true;
-    };
+    }
+
     if copy.report.is_primary() && copy.standing == Standing::Up && !has_heir(view, copy) {
         draft.hold_back(copy, &WhyStuck::LastThatWorks);
         return false;
     }
+
     hand_over(view, service, copy, draft)
 }
 
 /// The copy that stays although it is one too many, because none of the others works.
 fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> Option<&'a str> {
     let service = view.project.services.get(name).filter(|_| !view.project.is_ending)?;
+
     // The others could not start beside it.
     let shares = service.why_exclusive().is_some()
         || !service.placement.ports.is_empty()
@@ -183,21 +191,20 @@ fn stand_in<'a>(view: &PlanningView<'a>, name: &str, draft: &mut Draft<'_>) -> O
     if view.is_wanted(first) || shares || service.replicas == 0 || service.goal != Goal::Running {
         return None;
     }
-    let is_coming = |copy: &Placed<'_>| {
-        let is_starting = copy.instance.wanted == Wanted::Run
-            && Trouble::of(copy.instance, copy.report).is_none();
-        view.is_wanted(copy)
-            && copy.standing == Standing::Up
-            && is_starting
-            && copy.failure().is_none()
-    };
-    if copies.iter().any(is_coming) {
+
+    if copies.iter().any(|copy| is_wanted_and_starting(view, copy)) {
         draft.mark_busy();
         draft.plan.progress.busy_services.insert(name.to_owned());
     } else {
         draft.hold_back(first, &WhyStuck::LastThatWorks);
     }
     Some(first.name)
+}
+
+fn is_wanted_and_starting(view: &PlanningView<'_>, copy: &Placed<'_>) -> bool {
+    let is_starting =
+        copy.instance.wanted == Wanted::Run && Trouble::of(copy.instance, copy.report).is_none();
+    view.is_wanted(copy) && copy.standing == Standing::Up && is_starting && copy.failure().is_none()
 }
 
 /// Deletes the volumes of a project without containers if `down` asks for that, and then ends it.
@@ -212,16 +219,20 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         let mut users =
             project.services.values().filter(|service| service.placement.volumes.contains(name));
         let is_spread = volume.is_remote || users.any(|service| service.is_global);
-        let is_labelled = |of: &Option<String>| is_spread && of.as_deref() == Some(view.name);
         let recorded = state.volumes.get(name);
         let hosts = state.hosts.iter().filter(|(host, record)| {
             recorded.is_some_and(|owner| owner.host == **host && owner.id == record.id)
-                || record.volumes.get(name).is_some_and(is_labelled)
+                || is_spread
+                    && record
+                        .volumes
+                        .get(name)
+                        .is_some_and(|label| label.as_deref() == Some(view.name))
         });
         for (host, _) in hosts {
             by_host.entry(host).or_default().insert(name.clone());
         }
     }
+
     let assignments = state.assignments.get(view.name);
     let mut is_done = true;
     for (&host, names) in &by_host {
@@ -247,6 +258,7 @@ pub(super) fn end(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     if !is_done {
         return;
     }
+
     for host in assignments.into_iter().flatten().map(|(host, _)| host) {
         *draft.assignment(host) = fleet_types::Assignment::default();
     }

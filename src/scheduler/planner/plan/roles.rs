@@ -53,31 +53,37 @@ fn rank(copy: &Placed<'_>) -> (u8, u64) {
 
 /// Whether other copies have to change before this one. A version that fails its check never reaches the primary.
 pub(super) fn comes_later(view: &PlanningView<'_>, service: &Service, copy: &Placed<'_>) -> bool {
-    let is_due = |other: &Placed<'_>| {
-        let instance = other.instance;
-        let is_checked = other.rollout_status().is_some() && other.failure().is_none();
-        !instance.wanted.is_leaving()
-            && (is_checked || view.is_outdated(instance) || view.needs_restart(service, instance))
-    };
     // An update may also remove `x-primary`.
     (service.primary.is_some() || copy.report.is_primary())
         && others(view, copy).any(|other| {
             // This copy may be the one that takes over.
             let needs_heir =
                 is_handing_over(other) || other.report.is_primary() && !view.is_wanted(other);
-            needs_heir || rank(other) < rank(copy) && is_due(other)
+            needs_heir || rank(other) < rank(copy) && is_due(view, service, other)
         })
+}
+
+/// Whether a copy still has to change, or has a rollout check that has not failed.
+fn is_due(view: &PlanningView<'_>, service: &Service, copy: &Placed<'_>) -> bool {
+    let instance = copy.instance;
+    let is_checked = copy.rollout_status().is_some() && copy.failure().is_none();
+    !instance.wanted.is_leaving()
+        && (is_checked || view.is_outdated(instance) || view.needs_restart(service, instance))
 }
 
 /// Whether a primary has to wait for the other copies that stop too, so that none of them takes over.
 pub(super) fn stops_later(view: &PlanningView<'_>, copy: &Placed<'_>, all_stop: bool) -> bool {
-    let is_stopping = |other: &Placed<'_>| {
-        let runs = other.report.role == Some(Role::Replica) && other.report.phase.is_alive();
-        let has_failed = other.report.error.is_some()
-            || other.instance.wanted == Wanted::Stop && other.is_order_done();
-        runs && !has_failed && (all_stop || !view.is_wanted(other))
-    };
-    copy.report.is_primary() && copy.standing == Standing::Up && others(view, copy).any(is_stopping)
+    copy.report.is_primary()
+        && copy.standing == Standing::Up
+        && others(view, copy).any(|other| is_stopping(view, other, all_stop))
+}
+
+/// Whether a copy still runs in the replica role, and is expected to stop.
+fn is_stopping(view: &PlanningView<'_>, copy: &Placed<'_>, all_stop: bool) -> bool {
+    let runs = copy.report.role == Some(Role::Replica) && copy.report.phase.is_alive();
+    let has_failed =
+        copy.report.error.is_some() || copy.instance.wanted == Wanted::Stop && copy.is_order_done();
+    runs && !has_failed && (all_stop || !view.is_wanted(copy))
 }
 
 pub(super) fn is_handing_over(copy: &Placed<'_>) -> bool {
@@ -99,6 +105,7 @@ pub(super) fn hand_over(
     if draft.is_dry_run || !service.primary.is_some_and(|rule| rule.has_handover) {
         return true;
     }
+
     let name = &copy.instance.service;
     draft.handovers.insert(copy.name.to_owned());
     if !is_handing_over(copy) {
@@ -107,10 +114,15 @@ pub(super) fn hand_over(
         if !leads || !has_heir(view, copy) {
             return true;
         }
+
         // Each command gets one try, so copies that pass the role back and forth don't do that for ever.
-        let is_recent = |asked: &Handover| asked.revision >= service.started;
         if let Some(result) = copy.instance.handover_result(copy.report)
-            && copy.instance.rollout.handover.as_ref().is_some_and(is_recent)
+            && copy
+                .instance
+                .rollout
+                .handover
+                .as_ref()
+                .is_some_and(|asked| asked.revision >= service.started)
         {
             let Some(error) = &result.error else { return true };
             draft.block(
@@ -119,6 +131,7 @@ pub(super) fn hand_over(
             );
             return false;
         }
+
         let asked = Handover {
             id: draft.random(),
             template: service.template.clone(),
@@ -128,6 +141,7 @@ pub(super) fn hand_over(
         draft.edit_and_store(copy, |next| next.rollout.handover = Some(asked));
         draft.log(Action::HandOver, name, (copy.name, copy.host), &Cause::HandsOver);
     }
+
     draft.wait(name, Awaited::Handover(copy.name.to_owned()));
     draft.mark_busy();
     draft.plan.progress.busy_services.insert(name.clone());
@@ -199,16 +213,15 @@ pub(super) fn follow(
     if service.primary.is_none() || draft.is_dry_run {
         return;
     }
-    let is_drained = |copy: &Placed<'_>| view.state.is_drained(copy.host);
-    let has_refuge = view
-        .copies(name)
-        .iter()
-        .any(|copy| copy.standing == Standing::Up && copy.is_working() && !is_drained(copy));
+
+    let has_refuge = view.copies(name).iter().any(|copy| {
+        copy.standing == Standing::Up && copy.is_working() && !view.state.is_drained(copy.host)
+    });
     for copy in view.copies(name) {
         if draft.has_changed(copy) || draft.handovers.contains(copy.name) {
             continue;
         }
-        if is_drained(copy) && service.goal == Goal::Running {
+        if view.state.is_drained(copy.host) && service.goal == Goal::Running {
             if has_refuge && !comes_later(view, service, copy) {
                 hand_over(view, service, copy, draft);
             }
@@ -216,6 +229,7 @@ pub(super) fn follow(
             draft.edit_and_store(copy, |next| next.rollout.handover = None);
         }
     }
+
     let last = view.state.journals.get(view.name).and_then(|journal| journal.primaries.get(name));
     if let Some(copy) = primary(view, name).filter(|copy| last.is_none_or(|last| last != copy.name))
     {
@@ -239,17 +253,25 @@ pub(super) fn await_restored_copy(
     let Some(number) = service.restored_copy.filter(|_| service.goal == Goal::Running) else {
         return;
     };
+
     draft.mark_busy();
     draft.wait(name, Awaited::RestoredCopy(number));
-    // It may get healthy only when the others have joined.
-    let leads = |copy: &Placed<'_>| match service.primary {
+
+    if view
+        .copy(name, number)
+        .is_some_and(|copy| copy.standing == Standing::Up && restored_copy_leads(service, copy))
+    {
+        let record = draft.plan.record.get_or_insert_with(|| view.project.clone());
+        record.services.entry(name.to_owned()).and_modify(|service| service.restored_copy = None);
+    }
+}
+
+fn restored_copy_leads(service: &Service, copy: &Placed<'_>) -> bool {
+    // A primary may get healthy only when the others have joined.
+    match service.primary {
         Some(_) => {
             copy.instance.wanted == Wanted::Run && copy.is_order_done() && copy.report.is_primary()
         }
         None => copy.is_working(),
-    };
-    if view.copy(name, number).is_some_and(|copy| copy.standing == Standing::Up && leads(copy)) {
-        let record = draft.plan.record.get_or_insert_with(|| view.project.clone());
-        record.services.entry(name.to_owned()).and_modify(|service| service.restored_copy = None);
     }
 }

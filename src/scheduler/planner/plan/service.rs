@@ -55,22 +55,26 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         draft: &'p mut Draft<'a>,
     ) -> Self {
         let leaving = view.leaving.iter().filter(|copy| copy.instance.service == name);
-        let resumes = |copy: &Placed<'_>| {
-            copy.instance.history.resumes && view.is_current(service, copy.instance)
-        };
         let gate = if service.cron.is_some() {
             gate_of_upkeep
-        } else if view.copies(name).iter().chain(leaving).any(resumes) {
+        } else if view
+            .copies(name)
+            .iter()
+            .chain(leaving)
+            .any(|copy| is_resuming(view, service, copy))
+        {
             gate_after_transfer
         } else {
             gate
         };
+
         let is_attached = service.depends_on.values().any(|dependency| dependency.is_attached);
         let pre_start = PreStart::of(view, name, service);
         let gate = match (gate(view, service), pre_start.clone()) {
             (Gate::Waiting(_), _) if draft.skips_waits && !is_attached => Gate::Open,
             (Gate::Open, PreStart::UnderWay(gate)) | (gate, _) => gate,
         };
+
         let updater = Updater {
             view,
             name,
@@ -90,13 +94,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if let Some(cron) = &service.cron {
             return self.plan_job(cron);
         }
+
         let (mut numbers, mut missing) = (BTreeSet::new(), Vec::new());
         let held = self.held_copies();
         numbers.extend(held.iter().copied());
-        let is_free = |placed: &&Placed<'_>| {
-            view.is_wanted(placed) && !held.contains(&placed.instance.number)
-        };
-        for placed in view.copies(name).iter().filter(is_free) {
+
+        let free_copies = view
+            .copies(name)
+            .iter()
+            .filter(|placed| view.is_wanted(placed) && !held.contains(&placed.instance.number));
+        for placed in free_copies {
             numbers.insert(placed.instance.number);
             if service.is_global {
                 self.review_global(placed);
@@ -106,13 +113,14 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 missing.push(Missing { name, number, instead_of: Some(*placed) });
             }
         }
-        // A name is free when its last container is gone.
-        let is_taken = |name: &str| view.has_container(name) && !gone.contains_key(name);
+
         let last = if service.is_global { u32::MAX } else { service.replicas };
         let free = (1..=last).filter(|number| !numbers.contains(number)).filter_map(|number| {
             let name = service.container(view.name, name, number);
             let instead_of = gone.get(name.as_str()).copied();
-            (!is_taken(&name)).then_some(Missing { name, number, instead_of })
+            // A name is free when its last container is gone.
+            let is_taken = view.has_container(&name) && !gone.contains_key(name.as_str());
+            (!is_taken).then_some(Missing { name, number, instead_of })
         });
         if service.goal == Goal::Stopped {
             // A stopped service gets its missing containers when it starts.
@@ -127,11 +135,13 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             pinned.chunks(1).for_each(|container| self.add(container));
             self.add(&free);
         }
+
         if held.is_empty() {
             heal(&self.updater, self.draft);
         }
         roles::follow(view, (name, service), self.draft);
         self.rebalance(round);
+
         match self.updater.gate.clone() {
             Gate::Waiting(what) if self.updater.waits_at_gate => {
                 self.draft.mark_busy();
@@ -479,13 +489,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         mut reason: WhyHere<'a>,
     ) {
         let Updater { view, service, .. } = self.updater;
-        let retiring = || {
-            view.leaving
-                .iter()
-                .find(|copy| copy.name == container.name && copy.instance.wanted == Wanted::Retire)
-        };
         let container = &Missing {
-            instead_of: container.instead_of.or_else(|| retiring().copied()),
+            instead_of: container.instead_of.or_else(|| retiring_copy(view, &container.name)),
             name: container.name.clone(),
             ..*container
         };
@@ -493,34 +498,35 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if let Some(before) = before {
             reason = WhyHere::Moved { from: before.host, why: Box::new(reason) };
         }
+
         // Conditions hold for `up`. A container that has only lost its host doesn't wait for them again.
         let goes_on = container.instead_of.is_some_and(|Placed { instance, .. }| {
             instance.history.has_run
                 && service.goal == Goal::Running
                 && view.is_current(service, instance)
         });
-        // Nor does a copy that the load asks for, beside others of its version that work.
-        let grows = || {
-            let works = |copy: &Placed<'_>| copy.is_working() && !view.is_outdated(copy.instance);
-            service.goal == Goal::Running
-                && !service.is_changing()
-                && view.copies(self.updater.name).iter().any(works)
-        };
         let resumes =
             goes_on && container.instead_of.is_some_and(|old| old.instance.history.resumes);
-        let (goes_on, is_free) =
-            (goes_on || service.upkeep.autoscale.is_some() && grows(), self.is_mobile());
+        // Nor does a copy that the load asks for, beside others of its version that work.
+        let (goes_on, is_free) = (
+            goes_on
+                || service.upkeep.autoscale.is_some()
+                    && is_growing(view, self.updater.name, service),
+            self.is_mobile(),
+        );
+
         let mut wanted =
             if goes_on && is_free { Wanted::Run } else { self.updater.first_order(host) };
         let serving = container.instead_of.filter(|old| {
             old.standing == Standing::Up
                 && matches!(old.instance.wanted, Wanted::Run | Wanted::Retire)
         });
-        let other = serving.or_else(|| retiring().copied());
+        let other = serving.or_else(|| retiring_copy(view, &container.name));
         let waits = other.is_some_and(|old| view.must_end_first(&old, service));
         if wanted == Wanted::Run && waits {
             wanted = Wanted::Prepare;
         }
+
         self.draft.decide_creation(&container.name, host, &reason);
         self.draft.peers.note(self.updater.name, host);
         let mut new =
@@ -532,12 +538,16 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.updater.new_rollout_check(serving.as_ref(), self.draft).filter(|_| needs_check);
         new.history.has_run = goes_on && is_free;
         new.history.moved = before.map(|_| Move::Displaced);
+
         let home = view.project.home.as_str();
-        let was_at_home = |old: Placed<'_>| old.host == home || old.instance.history.has_left_home;
-        new.history.has_left_home = host != home && container.instead_of.is_some_and(was_at_home);
+        new.history.has_left_home = host != home
+            && container
+                .instead_of
+                .is_some_and(|old| old.host == home || old.instance.history.has_left_home);
         new.history.returns_if_empty =
             new.history.has_left_home && service.placement.stays.is_some();
         new.history.resumes = resumes;
+
         self.draft.order(host, &container.name, new);
     }
 }
@@ -547,4 +557,25 @@ impl Missing<'_> {
     fn is_lost(&self) -> bool {
         self.instead_of.is_some_and(|placed| !placed.instance.wanted.is_leaving())
     }
+}
+
+/// Whether a copy was stopped for a transfer, and no command has changed it since.
+fn is_resuming(view: &PlanningView<'_>, service: &Service, copy: &Placed<'_>) -> bool {
+    copy.instance.history.resumes && view.is_current(service, copy.instance)
+}
+
+/// The container with this name that runs on until its successor is ready.
+fn retiring_copy<'a>(view: &PlanningView<'a>, name: &str) -> Option<Placed<'a>> {
+    let mut leaving = view.leaving.iter();
+    leaving.find(|copy| copy.name == name && copy.instance.wanted == Wanted::Retire).copied()
+}
+
+/// Whether a new copy would join working copies of its version, outside of an update.
+fn is_growing(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    service.goal == Goal::Running
+        && !service.is_changing()
+        && view
+            .copies(name)
+            .iter()
+            .any(|copy| copy.is_working() && !view.is_outdated(copy.instance))
 }

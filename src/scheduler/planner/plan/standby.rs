@@ -16,7 +16,7 @@ use super::standby_delay::{Delay, delay_of_move, wants_move};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
 use super::volumes::vacate;
-use crate::reasons::{Awaited, Cause};
+use crate::reasons::{Awaited, Cause, Unfit};
 
 /// How long the services may take to stop, in seconds, besides [`Service::longest_stop`].
 const STOPPING_MAX: u64 = 120;
@@ -240,17 +240,23 @@ pub(crate) fn check_standby_host(
             continue;
         }
 
-        let refusal = |unfit: crate::reasons::Unfit<'_>| format!("for {name}, {}", unfit.of(host));
-        view.rules(service).suits(host).map_err(refusal)?;
+        view.rules(service).suits(host).map_err(|unfit| refusal(name, host, unfit))?;
 
         // Just after a planned move, the former active host still has the containers.
         let copies = view.copies(name).iter();
         let there = copies.filter(|copy| copy.host == host && copy.instance.wanted.is_active());
         let wanted = if service.goal == Goal::Stopped { 0 } else { service.replicas as usize };
         for _ in there.count()..wanted {
-            view.rules(service).has_room(host, &load).map_err(refusal)?;
+            view.rules(service)
+                .has_room(host, &load)
+                .map_err(|unfit| refusal(name, host, unfit))?;
             load.add(name, service);
         }
     }
     Ok(())
+}
+
+/// The message for the user that a host can't run a service.
+fn refusal(service: &str, host: &str, unfit: Unfit<'_>) -> String {
+    format!("for {service}, {}", unfit.of(host))
 }

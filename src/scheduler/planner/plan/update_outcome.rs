@@ -25,15 +25,13 @@ use crate::reasons::Cause;
 /// Brings back the earlier version of a release in which an update has failed. Returns whether there is one.
 pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let (services, revision) = (&view.project.services, view.project.revision);
-    let may = |service: &Service| {
-        service.previous.is_some() && service.update.on_failure == OnFailure::Rollback
-    };
-    let mut changing = changing(view).into_iter().filter(|(_, service)| may(service));
+    let mut changing = changing(view).into_iter().filter(|(_, service)| may_roll_back(service));
     let Some((failed, why)) =
         changing.find_map(|(name, service)| Some((name, fatal_failure(view, name, service)?)))
     else {
         return false;
     };
+
     let mut record = view.project.clone();
     let fates = fates(view, failed);
     let mut older_secrets = OlderSecrets::default();
@@ -69,6 +67,7 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
         record.services.insert(name.to_owned(), restored);
         draft.log(Action::RollBack, name, (name, ""), &Cause::Failed(why.clone()));
     }
+
     if let Some(version) = record.history.last_mut() {
         note_kept(version, &fates);
         let cause = Cause::RolledBack(why);
@@ -76,11 +75,16 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
         version.failure = Some(Sentence::quoting(text, cause.quoted_error()));
         version.failed_service = Some(failed.to_owned());
     }
+
     record.end_releases();
     draft.mark_busy();
     draft.plan.progress.busy_services.extend(services.keys().cloned());
     draft.plan.record = Some(record);
     true
+}
+
+fn may_roll_back(service: &Service) -> bool {
+    service.previous.is_some() && service.update.on_failure == OnFailure::Rollback
 }
 
 /// The services with an update. Each follows its dependencies, whose failure may be the cause of its own.
@@ -131,9 +135,12 @@ fn why_kept(
     culprit: &Service,
 ) -> Option<WhyKept> {
     let is_job = view.is_job(name);
-    let is_new =
-        |copy: &Placed<'_>| !view.is_outdated(copy.instance) && (is_job || !copy.is_unstarted());
-    let has_begun = service.awaits_release() || view.copies(name).iter().any(is_new);
+    let has_begun = service.awaits_release()
+        || view
+            .copies(name)
+            .iter()
+            .any(|copy| !view.is_outdated(copy.instance) && (is_job || !copy.is_unstarted()));
+
     match service.previous.as_deref() {
         _ if is_job && has_begun => Some(WhyKept::Migration),
         None => Some(WhyKept::NoEarlierVersion),
@@ -212,9 +219,6 @@ pub(super) fn note_failures(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
 
 /// Ends the update of each service whose copies all have the new version, and have passed. The last one ends its release.
 pub(super) fn complete(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
-    let is_through = |copy: &Placed<'_>| {
-        !view.is_outdated(copy.instance) && copy.instance.rollout.check.is_none()
-    };
     for (name, service) in view.project.services.iter().filter(|(_, service)| service.is_changing())
     {
         let mut copies =
@@ -222,19 +226,21 @@ pub(super) fn complete(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
         let has_proof = copies.peek().is_some() || service.replicas == 0 && !service.is_global;
         let has_new_routes =
             service.previous.as_ref().is_some_and(|previous| previous.routes != service.routes);
-        let works = |copy: &Placed<'_>| !view.is_outdated(copy.instance) && copy.is_ready();
-        let is_first = has_new_routes && !service.has_worked && copies.clone().any(works);
+        let is_first = has_new_routes
+            && !service.has_worked
+            && copies.clone().any(|copy| !view.is_outdated(copy.instance) && copy.is_ready());
         let is_complete = if service.cron.is_some() {
             // Its runs prove nothing, but it goes back with a dependency that fails.
             let mut dependencies =
                 service.depends_on.keys().filter_map(|other| view.project.services.get(other));
             !dependencies.any(Service::is_changing)
         } else {
-            has_proof && service.goal == Goal::Running && copies.all(is_through)
+            has_proof && service.goal == Goal::Running && copies.all(|copy| is_through(view, copy))
         };
         if !is_complete && !is_first {
             continue;
         }
+
         let record = draft.plan.record.get_or_insert_with(|| view.project.clone());
         if let Some(service) = record.services.get_mut(name) {
             service.has_worked = !is_complete;
@@ -243,9 +249,15 @@ pub(super) fn complete(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
             }
         }
     }
+
     if !draft.plan.record.as_ref().unwrap_or(view.project).released_services().is_empty() {
         draft.plan.record.get_or_insert_with(|| view.project.clone()).end_releases();
     }
+}
+
+/// Whether a copy has the new version, and no rollout check is left.
+fn is_through(view: &PlanningView<'_>, copy: &Placed<'_>) -> bool {
+    !view.is_outdated(copy.instance) && copy.instance.rollout.check.is_none()
 }
 
 fn end_update(service: &mut Service) {

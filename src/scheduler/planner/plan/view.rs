@@ -222,16 +222,20 @@ impl<'a> PlanningView<'a> {
 
     /// Whether a container may be forgotten although its host has not reported its removal.
     pub(super) fn may_abandon(&self, placed: &Placed<'_>) -> bool {
+        let Placed { instance, standing, .. } = *placed;
+        matches!(standing, Standing::Lost | Standing::Removed)
+            && (!instance.spec.is_singleton || self.has_surely_stopped(placed))
+    }
+
+    /// Whether a singleton on a lost or removed host can no longer be running.
+    fn has_surely_stopped(&self, placed: &Placed<'_>) -> bool {
         let Placed { host, instance, standing, .. } = *placed;
         let grace = std::time::Duration::from_secs(instance.spec.stop_seconds.into());
-        let has_stopped = || {
-            let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
-            // The name of a host is given to another machine only when that host is dead.
-            let is_replaced = standing == Standing::Removed && self.state.hosts.contains_key(host);
-            is_replaced || !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
-        };
-        matches!(standing, Standing::Lost | Standing::Removed)
-            && (!instance.spec.is_singleton || has_stopped())
+        let down_for = self.state.down_for.get(host).copied().unwrap_or_default();
+
+        // The name of a host is given to another machine only when that host is dead.
+        let is_replaced = standing == Standing::Removed && self.state.hosts.contains_key(host);
+        is_replaced || !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
     }
 
     /// Why a container can't be created anew on another host.
@@ -324,9 +328,13 @@ fn add_attachments(
 /// A hash that is the same in every release: FNV-1a, and then the last step of SplitMix64.
 pub(crate) fn mix(seed: u64, text: &str) -> u64 {
     let bytes = seed.to_le_bytes().into_iter().chain(text.bytes());
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, fnv_step);
+
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^ (hash >> 31)
+}
+
+fn fnv_step(hash: u64, byte: u8) -> u64 {
+    (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
 }

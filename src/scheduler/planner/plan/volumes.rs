@@ -18,6 +18,7 @@ use super::pins::groups;
 use super::roles::{hand_over, stops_later};
 use super::update::keep_if_ended;
 use super::view::{Placed, PlanningView};
+use crate::fit::Load;
 use crate::reasons::{Awaited, Cause, Misfit, Unfit, UserMisfit, WhyWait};
 
 /// A service that stops for a transfer.
@@ -55,14 +56,17 @@ fn uses(project: &Project, service: &Service, is_meant: impl Fn(&String) -> bool
 
 /// The projects with one of these volumes.
 fn views<'a>(state: &'a State, volumes: &BTreeSet<String>) -> Vec<PlanningView<'a>> {
-    let has_one = |service: &Service| {
-        volumes
-            .iter()
-            .any(|volume| service.uses_volume(volume) || service.copy_with_volume(volume).is_some())
-    };
-    let projects =
-        state.projects.iter().filter(|(_, project)| project.services.values().any(has_one));
+    let projects = state.projects.iter().filter(|(_, project)| {
+        project.services.values().any(|service| has_any_volume(service, volumes))
+    });
     projects.map(|(name, project)| PlanningView::new(state, name, project)).collect()
+}
+
+/// Whether a service, or one of its copies, has one of these volumes.
+fn has_any_volume(service: &Service, volumes: &BTreeSet<String>) -> bool {
+    volumes
+        .iter()
+        .any(|volume| service.uses_volume(volume) || service.copy_with_volume(volume).is_some())
 }
 
 /// The projects with users of a transfer.
@@ -128,13 +132,9 @@ pub fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> {
     let mut users = Vec::new();
     for view in views_of(state, transfer) {
         for (name, service) in users_in(&view, transfer) {
-            let up = || {
-                concerned(&view, (name, service), transfer)
-                    .filter(|copy| copy.standing == Standing::Up)
-            };
-            let is_open_run =
-                |copy: &Placed<'_>| copy.instance.run.is_some() && copy.instance.wanted.is_active();
-            let runs = up().any(|copy| copy.report.phase.is_alive() || is_open_run(copy));
+            let runs = concerned(&view, (name, service), transfer)
+                .filter(|copy| copy.standing == Standing::Up)
+                .any(|copy| copy.report.phase.is_alive() || is_open_run(copy));
             let is_task =
                 service.one_off_of.is_some() || service.cron.is_some() || view.project.is_job(name);
             let why_wait = if runs && is_task {
@@ -144,11 +144,17 @@ pub fn users<'a>(state: &'a State, transfer: &Transfer) -> Vec<User<'a>> {
             } else {
                 None
             };
+
             let (project, &Service { is_global, stop_seconds, .. }) = (view.name, service);
             users.push(User { project, service: name, is_global, stop_seconds, runs, why_wait });
         }
     }
     users
+}
+
+/// Whether a container is a run of a scheduled job that has not ended.
+fn is_open_run(copy: &Placed<'_>) -> bool {
+    copy.instance.run.is_some() && copy.instance.wanted.is_active()
 }
 
 /// Whether the users' hosts have reported that they have stopped.
@@ -242,13 +248,12 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
     let Some((to, _)) = state.hosts.get_key_value(&transfer.to) else {
         return Err(Misfit::HostRemoved(&transfer.to));
     };
+
     let mut load = Loads::new(state).of(to).clone();
     for view in views_of(state, transfer) {
-        let has_one =
-            |service: &Service| transfer.volumes.iter().any(|volume| service.uses_volume(volume));
         let groups = groups(&view).into_iter().filter(|group| {
             group.iter().any(|(name, service)| {
-                has_one(service)
+                transfer.volumes.iter().any(|volume| service.uses_volume(volume))
                     || transfer.names_service(view.name, name)
                     || transfer.replicas_of(view.name, name).next().is_some()
             })
@@ -258,46 +263,70 @@ pub(crate) fn check_host<'a>(state: &'a State, transfer: &'a Transfer) -> Result
             let is_spread = is_spread(&view, &group) || has_only_replicas && group.len() == 1;
             std::iter::repeat(is_spread).zip(group)
         });
+
         for (is_spread, (name, service)) in members {
-            let only = is_spread.then(|| owners(view.name, (name, service), transfer));
-            let moves = |copy: &&Placed<'_>| {
-                only.as_ref().is_none_or(|only| only.contains(&copy.instance.number))
-            };
-            let refusal = |why| Misfit::User { project: view.name, service: name, host: to, why };
-            let unfit = |unfit: Unfit<'a>| refusal(UserMisfit::Unfit(unfit.of(to)));
-            let (home, copies) = (&view.project.home, view.copies(name));
-            if let Some(why) = service.placement.home.as_ref().filter(|_| home != to) {
-                return Err(refusal(UserMisfit::Home { home, why }));
-            }
-            for placed in copies.iter().filter(moves).filter(|copy| copy.host != to) {
-                let is_taken_along = luggage(view.name, placed, transfer).is_some();
-                if !is_taken_along && let Some(why) = view.own_data(service, placed) {
-                    return Err(refusal(UserMisfit::OtherData { host: placed.host, why }));
-                }
-            }
-            match view.rules(service).admits(to) {
-                // Data that is on such a host already can still be restored there.
-                Err(Unfit::CutOff) if copies.iter().filter(moves).any(|copy| copy.host == to) => {}
-                admitted => admitted.map_err(unfit)?,
-            }
-            let there = copies
-                .iter()
-                .filter(moves)
-                .filter(|copy| copy.host == to && copy.instance.wanted.is_active());
-            let count = only.as_ref().map_or(service.replicas as usize, BTreeSet::len);
-            let staying = copies.iter().filter(|copy| copy.host == to && !moves(copy)).count();
-            // Replicas that share a volume are on one host already, so their move changes no count.
-            if is_spread {
-                view.rules(service).allows_replicas(staying, count).map_err(unfit)?;
-            }
-            let wanted = if service.goal == Goal::Stopped { 0 } else { count };
-            for _ in there.count()..wanted {
-                view.rules(service).has_room(to, &load).map_err(unfit)?;
-                load.add(name, service);
-            }
+            check_user(&view, (name, service), transfer, is_spread, &mut load)
+                .map_err(|why| Misfit::User { project: view.name, service: name, host: to, why })?;
         }
     }
     Ok(())
+}
+
+/// Checks that one service can run on the new host of a transfer, and adds its copies to that host's `load`.
+fn check_user<'a>(
+    view: &PlanningView<'a>,
+    (name, service): (&'a str, &'a Service),
+    transfer: &'a Transfer,
+    is_spread: bool,
+    load: &mut Load<'a>,
+) -> Result<(), UserMisfit<'a>> {
+    let to = &transfer.to;
+    let only = is_spread.then(|| owners(view.name, (name, service), transfer));
+    let (home, copies) = (&view.project.home, view.copies(name));
+    let moving = copies.iter().filter(|copy| is_among(only.as_ref(), copy));
+
+    if let Some(why) = service.placement.home.as_ref().filter(|_| home != to) {
+        return Err(UserMisfit::Home { home, why });
+    }
+    for placed in moving.clone().filter(|copy| copy.host != to) {
+        let is_taken_along = luggage(view.name, placed, transfer).is_some();
+        if !is_taken_along && let Some(why) = view.own_data(service, placed) {
+            return Err(UserMisfit::OtherData { host: placed.host, why });
+        }
+    }
+
+    match view.rules(service).admits(to) {
+        // Data that is on such a host already can still be restored there.
+        Err(Unfit::CutOff) if moving.clone().any(|copy| copy.host == to) => {}
+        admitted => admitted.map_err(|unfit| unfit_host(to, unfit))?,
+    }
+
+    let there = moving.filter(|copy| copy.host == to && copy.instance.wanted.is_active());
+    let count = only.as_ref().map_or(service.replicas as usize, BTreeSet::len);
+    let staying =
+        copies.iter().filter(|copy| copy.host == to && !is_among(only.as_ref(), copy)).count();
+    // Replicas that share a volume are on one host already, so their move changes no count.
+    if is_spread {
+        view.rules(service)
+            .allows_replicas(staying, count)
+            .map_err(|unfit| unfit_host(to, unfit))?;
+    }
+
+    let wanted = if service.goal == Goal::Stopped { 0 } else { count };
+    for _ in there.count()..wanted {
+        view.rules(service).has_room(to, load).map_err(|unfit| unfit_host(to, unfit))?;
+        load.add(name, service);
+    }
+    Ok(())
+}
+
+/// Whether a copy has one of these numbers. `None` stands for all copies.
+fn is_among(numbers: Option<&BTreeSet<u32>>, copy: &Placed<'_>) -> bool {
+    numbers.is_none_or(|numbers| numbers.contains(&copy.instance.number))
+}
+
+fn unfit_host<'a>(host: &'a str, unfit: Unfit<'a>) -> UserMisfit<'a> {
+    UserMisfit::Unfit(unfit.of(host))
 }
 
 /// Stops the containers of a service for a transfer. Returns whether that is all that happens to the service.
@@ -317,10 +346,12 @@ pub(super) fn hold<'a>(
             vacate(placed, draft);
         }
     }
-    let is_its = |transfer: &&Transfer| is_user(view, (name, service), transfer);
-    let Some(first) = transfers.list.iter().filter(|transfer| transfer.holds()).find(is_its) else {
+
+    let mut holding = transfers.list.iter().filter(|transfer| transfer.holds());
+    let Some(first) = holding.find(|transfer| is_user(view, (name, service), transfer)) else {
         return false;
     };
+
     // A transfer of one copy's volume may also have to remove its container.
     for transfer in transfers.list.iter().filter(|transfer| transfer.holds()) {
         for placed in concerned(view, (name, service), transfer) {
@@ -329,6 +360,7 @@ pub(super) fn hold<'a>(
             }
         }
     }
+
     draft.mark_busy();
     draft.plan.progress.busy_services.insert(name.to_owned());
     draft.wait(name, Awaited::from(first));

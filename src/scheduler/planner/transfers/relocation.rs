@@ -107,27 +107,42 @@ pub fn add_other_projects<'a>(
     blob: impl Fn(&str, &str) -> Option<&'a Raw>,
 ) {
     let Relocation { from: Some(from), paths, .. } = relocation else { return };
-    let mut add = |other: &str, theirs: &str, is_written: bool| {
-        // A mount of the whole host, as for monitoring, is about no project's data.
-        for (path, used) in paths.iter_mut().filter(|_| other != project && theirs != "/") {
-            let overlaps =
-                Path::new(path).starts_with(theirs) || Path::new(theirs).starts_with(path);
-            if overlaps && path != "/" && (is_written || used.is_written) {
-                used.other_projects.insert(other.to_owned());
-            }
-        }
-    };
+
     for (other, home) in state.data_homes.iter().filter(|(_, home)| home.host == *from) {
         for path in &home.paths {
-            add(other, path, true);
+            note_overlaps(paths, project, other, path, true);
         }
     }
+
     for (other, record) in state.projects.iter().filter(|(_, record)| record.home == *from) {
         let services = record.services.values().filter(|service| service.needs_home());
         for template in
-            services.filter_map(|own| Template::decode(&blob(other, &own.template)?.0).ok())
+            services.filter_map(|service| Template::decode(&blob(other, &service.template)?.0).ok())
         {
-            mounted_paths(&template).for_each(|(path, is_written)| add(other, path, is_written));
+            mounted_paths(&template).for_each(|(path, is_written)| {
+                note_overlaps(paths, project, other, path, is_written)
+            });
+        }
+    }
+}
+
+/// Notes `other` at each path of `project` that overlaps `theirs`, if one of the two projects writes there.
+fn note_overlaps(
+    paths: &mut BTreeMap<String, HomePath>,
+    project: &str,
+    other: &str,
+    theirs: &str,
+    is_written: bool,
+) {
+    // A mount of the whole host, as for monitoring, is about no project's data.
+    if other == project || theirs == "/" {
+        return;
+    }
+
+    for (path, used) in paths {
+        let overlaps = Path::new(path).starts_with(theirs) || Path::new(theirs).starts_with(path);
+        if overlaps && path != "/" && (is_written || used.is_written) {
+            used.other_projects.insert(other.to_owned());
         }
     }
 }
