@@ -23,14 +23,17 @@ struct Mention<'a> {
 
 /// Parses the words after `compose`. The error can also be the help that the user has asked for.
 pub(crate) fn parse(program: &str, words: &[String]) -> Result<Compose, clap::Error> {
-    let refuse = |text: String| clap::Error::raw(ErrorKind::InvalidValue, text);
     let root = root(program);
-    let words = rewrite(&root, words).map_err(refuse)?;
+    let words = rewrite(&root, words).map_err(invalid_value)?;
     let matches = root.try_get_matches_from(words)?;
     match left_out::flag_error(&matches) {
-        Some(error) => Err(refuse(error)),
+        Some(error) => Err(invalid_value(error)),
         None => Compose::from_arg_matches(&matches),
     }
+}
+
+fn invalid_value(text: String) -> clap::Error {
+    clap::Error::raw(ErrorKind::InvalidValue, text)
 }
 
 fn root(program: &str) -> Command {

@@ -128,19 +128,24 @@ pub(super) async fn follow(pending: PendingChange, console: &mut Console<'_>) ->
 
     let mut story =
         Story { before: pending.before().cloned().unwrap_or_default(), told: BTreeSet::new() };
-    let mut print =
-        |events: Vec<Value>| events.iter().try_for_each(|event| console.print_error(event));
-    let finished =
-        pending.follow(|view, expectation| print(story.events(view, expectation))).await?;
+    let finished = pending
+        .follow(|view, expectation| print_events(&story.events(view, expectation), console))
+        .await?;
     match &finished.view {
-        Some(view) => print(story.last_events(view, &finished.expectation))?,
-        None => print(story.events(&ProjectView::default(), &finished.expectation))?,
+        Some(view) => print_events(&story.last_events(view, &finished.expectation), console)?,
+        None => {
+            print_events(&story.events(&ProjectView::default(), &finished.expectation), console)?
+        }
     }
 
     for obstacle in Obstacle::distinct(finished.outcome.obstacles()) {
         console.print_error(error(obstacle))?;
     }
     Ok(finished)
+}
+
+fn print_events(events: &[Value], console: &mut Console<'_>) -> Result<()> {
+    events.iter().try_for_each(|event| console.print_error(event))
 }
 
 /// The events of one command. Each is printed once.
@@ -157,16 +162,18 @@ impl Story {
         let old_networks = &self.before.project.networks;
         for (name, _) in networks
             .iter()
-            .filter(|(name, own)| !own.is_external && !old_networks.contains_key(*name))
+            .filter(|(name, network)| !network.is_external && !old_networks.contains_key(*name))
         {
             all.push((format!("Network {name}"), vec!["Creating", "Created"], None));
         }
 
         let existing = self.before.containers.iter().filter(|old| !old.report.id.is_empty());
         let mut earlier: BTreeMap<_, _> = existing.map(|old| (&old.name, old)).collect();
-        let is_meant =
-            |container: &&ContainerView| expectation.waits_for(&view.project, &container.instance);
-        for container in view.containers.iter().filter(is_meant) {
+        let awaited = view
+            .containers
+            .iter()
+            .filter(|container| expectation.waits_for(&view.project, &container.instance));
+        for container in awaited {
             let words = words(earlier.get(&container.name).copied(), container);
             let details = format!("{} on {}", container.state(), container.host);
             all.push((format!("Container {}", container.name), words, Some(details)));
@@ -187,7 +194,7 @@ impl Story {
         }
         for (name, _) in old_networks
             .iter()
-            .filter(|(name, own)| !own.is_external && !networks.contains_key(*name))
+            .filter(|(name, network)| !network.is_external && !networks.contains_key(*name))
         {
             all.push((format!("Network {name}"), vec!["Removing", "Removed"], None));
         }
@@ -241,22 +248,18 @@ fn words(old: Option<&ContainerView>, container: &ContainerView) -> Vec<&'static
     let has_new_order = old.is_none_or(|old| old.instance.order != instance.order);
     let is_done = report.order == instance.order;
     let mut words = Vec::new();
-    let mut add = |beginning, end, has_ended: bool| {
-        words.push(beginning);
-        words.extend(has_ended.then_some(end));
-    };
 
     if instance.wanted.is_leaving() || instance.wanted == Wanted::Stop {
         if was_alive {
-            add("Stopping", "Stopped", !report.phase.is_alive());
+            add_step(&mut words, "Stopping", "Stopped", !report.phase.is_alive());
         }
     } else if has_new_order {
         let is_new = old.is_none_or(|old| old.instance.incarnation != instance.incarnation);
         let exists = !report.id.is_empty() && old.is_none_or(|old| old.report.id != report.id);
         if old.is_none() {
-            add("Creating", "Created", exists);
+            add_step(&mut words, "Creating", "Created", exists);
         } else if is_new {
-            add("Recreate", "Recreated", exists);
+            add_step(&mut words, "Recreate", "Recreated", exists);
         }
 
         let has_started = (exists || !is_new)
@@ -264,18 +267,32 @@ fn words(old: Option<&ContainerView>, container: &ContainerView) -> Vec<&'static
             && old.is_none_or(|old| old.report.started_at != report.started_at);
         if was_alive && !is_new {
             if has_started {
-                add("Restarting", "Started", true);
+                add_step(&mut words, "Restarting", "Started", true);
             }
         } else if has_started || instance.wanted == Wanted::Run && !is_done && (exists || !is_new) {
-            add("Starting", "Started", has_started);
+            add_step(&mut words, "Starting", "Started", has_started);
         }
         words.extend((has_started && report.phase == Phase::Exited).then_some("Exited"));
     }
+
     // The command has not caused the trouble of a container that it leaves running.
     if !(was_alive && words.is_empty()) && container.placed().diagnosis().trouble().is_some() {
         words.push("Error");
     }
     words
+}
+
+/// Adds the word for the beginning of a step, and that for its end if it has ended.
+fn add_step(
+    words: &mut Vec<&'static str>,
+    beginning: &'static str,
+    end: &'static str,
+    has_ended: bool,
+) {
+    words.push(beginning);
+    if has_ended {
+        words.push(end);
+    }
 }
 
 #[cfg(test)]

@@ -81,8 +81,7 @@ impl<'a> ServiceChange<'a> {
 
         // The volume with the similar name may be that of another service.
         let copies = self.state.volumes_named(&pattern.0);
-        !copies.iter().any(|copy| self.exists(copy))
-            && !self.services.iter().any(|other| other.uses_volume(name))
+        !copies.iter().any(|copy| self.exists(copy)) && !self.is_volume_used(name)
     }
 
     fn leaves_copies(&self, name: &str) -> Result<bool, Refusal> {
@@ -98,11 +97,10 @@ impl<'a> ServiceChange<'a> {
             _ => {}
         }
 
-        // A volume with a similar name may be an ordinary one, or that of another service.
-        let is_used = |copy: &String| self.services.iter().any(|other| other.uses_volume(copy));
         let newest = self.state.data_in([&pattern], 0).newest().map(|number| pattern.name(number));
         match newest {
-            _ if copies.iter().any(is_used) => Ok(false),
+            // A volume with a similar name may be an ordinary one, or that of another service.
+            _ if copies.iter().any(|copy| self.is_volume_used(copy)) => Ok(false),
             Some(newest) if self.exists(name) => refuse(format!(
                 "both {name} and {newest} have data, and either may be newer. Delete the one that {} doesn't \
                  need with \"portolan volume rm\"",
@@ -111,6 +109,10 @@ impl<'a> ServiceChange<'a> {
             Some(_) => Ok(true),
             None => Ok(!self.exists(name) && (self.stored().is_none_or(Service::has_copy_volumes))),
         }
+    }
+
+    fn is_volume_used(&self, volume: &str) -> bool {
+        self.services.iter().any(|service| service.uses_volume(volume))
     }
 
     /// A volume of the service that no host has, also not for another copy.

@@ -111,21 +111,30 @@ fn culprits<'a>(view: &'a ProjectView, obstacles: &[Obstacle]) -> Vec<&'a Contai
             _ => {}
         }
     }
+
     let is_late = obstacles == [Obstacle::TimedOut];
-    let is_culprit = |container: &&ContainerView| {
+    let mut found = Vec::new();
+    for container in &view.containers {
         let ContainerView { name, instance, report, .. } = container;
-        if is_late {
-            return report.health == Some(Health::Starting);
+        let is_culprit = if is_late {
+            report.health == Some(Health::Starting)
+        } else if closed.first() == Some(&name) {
+            // A program often logs the port on which it does listen, or why it is not the primary.
+            true
+        } else {
+            // One copy stands for a service that is named as a whole.
+            view.placed(container).diagnosis().trouble().is_some()
+                && (services.remove(&instance.service) || named.contains(name))
+        };
+
+        if is_culprit {
+            found.push(container);
         }
-        // A program often logs the port on which it does listen, or why it is not the primary.
-        if closed.first() == Some(&name) {
-            return true;
+        if found.len() == CONTAINERS_MAX {
+            break;
         }
-        // One copy stands for a service that is named as a whole.
-        view.placed(container).diagnosis().trouble().is_some()
-            && (services.remove(&instance.service) || named.contains(name))
-    };
-    view.containers.iter().filter(is_culprit).take(CONTAINERS_MAX).collect()
+    }
+    found
 }
 
 /// Adds a service, and all that it depends on.
@@ -145,16 +154,19 @@ async fn last_lines(fleet: &Fleet, container: &ContainerView) -> Vec<String> {
     if !container.is_host_up {
         return Vec::new();
     }
+
     let (stdout, stderr, timestamps, tail) = (true, true, true, LINES_MAX.to_string());
     let options = LogsOptions { stdout, stderr, timestamps, tail, ..LogsOptions::default() };
-    let line =
-        |part: LogOutput| String::from_utf8_lossy(split_log_time(part.as_ref()).1).into_owned();
     let read = async {
         let engine = fleet.connect(&container.host).await?;
         let log = docker_log::read(&engine, &container.report.id, options).take(LINES_MAX);
-        log.map_ok(line).try_collect::<Vec<_>>().await
+        log.map_ok(|part| text_without_time(&part)).try_collect::<Vec<_>>().await
     };
     timeout(READ_MAX, read).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+fn text_without_time(part: &LogOutput) -> String {
+    String::from_utf8_lossy(split_log_time(part.as_ref()).1).into_owned()
 }
 
 #[cfg(test)]

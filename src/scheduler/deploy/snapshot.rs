@@ -223,13 +223,10 @@ impl FleetSnapshot {
     /// A warning for each network that the project would use without having created it. Anybody who creates a
     /// network chooses its labels, so the project's record must have it too.
     fn foreign_networks(&self, project: &str, deployment: &Deployment) -> Vec<String> {
-        let is_known = |name| {
-            self.stored.as_ref().is_some_and(|view| view.project.networks.contains_key(name))
-        };
         let own = deployment.networks.iter().filter(|(_, network)| !network.is_external);
         own.filter_map(|(name, _)| {
             let origin = match self.hosts.networks.get(name)?.as_deref() {
-                Some(owner) if owner == project && is_known(name) => return None,
+                Some(owner) if owner == project && self.has_stored_network(name) => return None,
                 Some(owner) if owner == project => "from before this deployment".to_owned(),
                 Some(owner) => format!("and was created for the project {owner}"),
                 None => "and was not created for this project".to_owned(),
@@ -242,13 +239,20 @@ impl FleetSnapshot {
         .collect()
     }
 
+    fn has_stored_network(&self, name: &str) -> bool {
+        self.stored.as_ref().is_some_and(|view| view.project.networks.contains_key(name))
+    }
+
     /// Notes the subnets that the networks have, or had, under Docker Compose.
     async fn add_former_subnets(&self, deployment: &mut Deployment) -> Result<()> {
-        let free =
-            |network: &fleet_types::Network| !network.is_external && network.subnet.is_none();
-        for (name, network) in deployment.networks.iter_mut().filter(|(_, network)| free(network)) {
+        for (name, network) in &mut deployment.networks {
+            if network.is_external || network.subnet.is_some() {
+                continue;
+            }
+
             let stored = self.stored.as_ref().and_then(|view| view.project.networks.get(name));
             network.former_subnet = stored.and_then(|stored| stored.former_subnet);
+
             let Some(host) = &self.former_host else { continue };
             let former = found(self.fleet.connect(host).await?.inspect_network(name, None).await)?;
             let mut pools = former.and_then(|former| former.ipam?.config).into_iter().flatten();
@@ -325,16 +329,18 @@ impl FleetSnapshot {
         let Some(view) = &self.stored else { return BTreeSet::new() };
         let alive = view.containers.iter().filter(|copy| copy.report.phase != Phase::Exited);
         let alive: BTreeSet<_> = alive.map(|copy| &copy.instance.service).collect();
-        let is_orphan = |(name, service): &(&String, &fleet_types::Service)| {
+
+        let orphans = view.project.services.iter().filter(|(name, service)| {
             let is_known = project.services.contains_key(*name)
                 || project.disabled_services.contains_key(*name);
             !is_known && (service.one_off_of.is_none() || !alive.contains(name))
-        };
-        let orphans = view.project.services.iter().filter(is_orphan);
+        });
         let orphans: BTreeSet<_> = orphans.map(|(name, _)| name.clone()).collect();
+
         if removes || is_switched_on(project, "COMPOSE_REMOVE_ORPHANS") {
             return orphans;
         }
+
         if !orphans.is_empty() && !is_switched_on(project, "COMPOSE_IGNORE_ORPHANS") {
             let names = Vec::from_iter(orphans).join(", ");
             notify(Notice::Warning(&format!(

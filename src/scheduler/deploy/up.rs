@@ -93,8 +93,10 @@ impl<'a> Up<'a> {
         }
 
         let sent = self.prepare(&snapshot, notify).await?.send_with_report(fleet).await?;
-        let missing = || DeployError::NotDeployed { project: self.selected.name.clone() };
-        let (sent, report) = sent.ok_or_else(missing)?;
+        let Some((sent, report)) = sent else {
+            return Err(DeployError::NotDeployed { project: self.selected.name.clone() }.into());
+        };
+
         report.notices().for_each(notify);
         Ok(sent)
     }
@@ -174,14 +176,10 @@ impl<'a> Up<'a> {
     fn apply_options(&self, deployment: &mut Deployment) {
         let options = &self.options;
         let all: BTreeSet<_> = deployment.services.keys().cloned().collect();
-        let all_if = |is_set: bool| if is_set { all.clone() } else { BTreeSet::new() };
-        let is_recreated = |name: &&String| {
-            let is_named = options.services.is_empty() || options.services.contains(name);
-            if is_named { options.force_recreate } else { options.always_recreate_deps }
-        };
-        deployment.recreate = all.iter().filter(is_recreated).cloned().collect();
-        deployment.keep = all_if(options.no_recreate);
-        deployment.create_only = all_if(options.no_start);
+        deployment.recreate =
+            all.iter().filter(|name| is_recreated(options, name)).cloned().collect();
+        deployment.keep = if options.no_recreate { all.clone() } else { BTreeSet::new() };
+        deployment.create_only = if options.no_start { all } else { BTreeSet::new() };
         deployment.needs_health = options.needs_health && !options.no_start;
         deployment.wait_seconds = options.wait_seconds;
 
@@ -189,6 +187,13 @@ impl<'a> Up<'a> {
         deployment.knows_standby = !options.keeps_standby;
         deployment.converts_standby = options.converts;
     }
+}
+
+/// Whether the flags ask to replace the containers of a service even if nothing has changed.
+fn is_recreated(options: &UpOptions, name: &str) -> bool {
+    let is_named =
+        options.services.is_empty() || options.services.iter().any(|service| service == name);
+    if is_named { options.force_recreate } else { options.always_recreate_deps }
 }
 
 /// Lets the services that `--no-recreate` keeps get their new numbers of copies, or says that they don't.
@@ -305,17 +310,25 @@ fn backup_warnings(snapshot: &FleetSnapshot, deployment: &Deployment) -> Vec<Str
 
 /// A warning for each protected route that the deployment opens, as an outdated file would.
 fn opened_routes(stored: &fleet_types::Project, deployment: &Deployment) -> Vec<String> {
-    let stays = |name: &str| {
-        stored.services.contains_key(name)
-            && (!deployment.services.contains_key(name) || deployment.keep.contains(name))
-    };
-    let kept = stored.routes().filter(|(name, _)| stays(name)).map(|(_, route)| route);
-    let new = deployment.services.iter().filter(|(name, _)| !stays(name));
-    let next: Vec<_> = new.flat_map(|(_, own)| &own.service.routes).chain(kept).collect();
+    let kept = stored
+        .routes()
+        .filter(|(name, _)| stays_unchanged(stored, deployment, name))
+        .map(|(_, route)| route);
+    let new =
+        deployment.services.iter().filter(|(name, _)| !stays_unchanged(stored, deployment, name));
+    let next: Vec<_> =
+        new.flat_map(|(_, definition)| &definition.service.routes).chain(kept).collect();
+
     let warnings = stored.routes().filter_map(|(_, route)| {
         Some(format!("{} loses its {}", route.url(), route.lost_protection(next.iter().copied())?))
     });
     warnings.collect()
+}
+
+/// Whether a stored service keeps its definition in this deployment.
+fn stays_unchanged(stored: &fleet_types::Project, deployment: &Deployment, name: &str) -> bool {
+    stored.services.contains_key(name)
+        && (!deployment.services.contains_key(name) || deployment.keep.contains(name))
 }
 
 /// The named services, with their dependencies unless `no_deps`. The server then skips their conditions.

@@ -86,11 +86,13 @@ pub fn unready_containers(state: &State) -> BTreeSet<String> {
 }
 
 fn projects_on<'a>(state: &'a State, host: &'a str) -> impl Iterator<Item = &'a String> {
-    let has_containers =
-        move |name: &str| state.assignments.get(name).is_some_and(|all| all.contains_key(host));
     let all = state.projects.iter().filter(|(_, project)| !project.is_ending);
-    all.filter(move |(name, project)| project.home == host || has_containers(name))
+    all.filter(move |(name, project)| project.home == host || has_assignment(state, name, host))
         .map(|(name, _)| name)
+}
+
+fn has_assignment(state: &State, project: &str, host: &str) -> bool {
+    state.assignments.get(project).is_some_and(|all| all.contains_key(host))
 }
 
 /// A container on a host that is up.
@@ -372,20 +374,23 @@ impl Harmed<'_> {
     /// What it has on this host only, in a few words.
     fn data_here(&self) -> Vec<String> {
         let (state, service) = (self.state, self.service.1);
-        let host_of =
-            |volume: &String| state.volumes.get(volume).map(|record| record.host.as_str());
-        let is_here = |volume: &String| host_of(volume) == Some(self.host);
 
         // Copies with volumes of their own keep the data while any of these is elsewhere.
         let of_copies: Vec<_> =
             (1..=service.replicas).flat_map(|number| service.volumes_of_copy(number)).collect();
-        let is_replicated =
-            of_copies.iter().any(|volume| host_of(volume).is_some() && !is_here(volume));
+        let is_replicated = of_copies
+            .iter()
+            .any(|volume| self.host_of_volume(volume).is_some_and(|host| host != self.host));
         let of_copies = if is_replicated { &[] } else { of_copies.as_slice() };
 
-        let volumes =
-            service.placement.volumes.iter().chain(of_copies).filter(|volume| is_here(volume));
+        let volumes = service
+            .placement
+            .volumes
+            .iter()
+            .chain(of_copies)
+            .filter(|volume| self.host_of_volume(volume) == Some(self.host));
         let mut data: Vec<_> = volumes.map(|volume| format!("volume {volume}")).collect();
+
         let has_written_paths =
             state.data_homes.get(self.project.0).is_some_and(|home| home.host == self.host);
         if has_written_paths && service.placement.is_home_for_mount() {
@@ -395,6 +400,10 @@ impl Harmed<'_> {
             data.push("the data of its container".to_owned());
         }
         data
+    }
+
+    fn host_of_volume(&self, volume: &str) -> Option<&str> {
+        self.state.volumes.get(volume).map(|record| record.host.as_str())
     }
 
     /// Whether one of its containers has data on this host. An empty anonymous volume is none.

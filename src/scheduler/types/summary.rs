@@ -231,18 +231,21 @@ fn homes_down(state: &State) -> impl Iterator<Item = Problem> {
         }
 
         let home = &project.home;
-        let is_at_home =
-            |volume: &String| state.volumes.get(volume).is_some_and(|record| record.host == *home);
-        let needs_home = |service: &Service| {
-            let placement = &service.placement;
-            service.goal == Goal::Running
-                && !service.is_global
-                && (placement.home.is_some() || placement.volumes.iter().any(is_at_home))
-        };
         let is_down = matches!(state.standing(home), Standing::Down | Standing::Lost);
-        let waits = is_down && !project.is_ending && project.services.values().any(needs_home);
+        let waits = is_down
+            && !project.is_ending
+            && project.services.values().any(|service| is_tied_to_home(state, service, home));
         waits.then(|| Problem::HomeDown { project: name.clone(), host: home.clone() })
     })
+}
+
+/// Whether a service is to run, and its placement or one of its volumes keeps it on the home host.
+fn is_tied_to_home(state: &State, service: &Service, home: &str) -> bool {
+    let placement = &service.placement;
+    let mut records = placement.volumes.iter().filter_map(|volume| state.volumes.get(volume));
+    service.goal == Goal::Running
+        && !service.is_global
+        && (placement.home.is_some() || records.any(|record| record.host == home))
 }
 
 fn full_disks(state: &State) -> impl Iterator<Item = Problem> {

@@ -99,35 +99,39 @@ impl ProjectView {
     /// The published ports, with a host's address in place of "all addresses": that of the home host for the
     /// ports that stay there, and else that of the container's host.
     pub fn ports(&self, container: &ContainerView) -> String {
-        let service = &container.instance.service;
-        let stays = |rest: &str| {
-            let (number, inside) = rest.strip_prefix(':')?.split_once("->")?;
-            let port = HostPort::of_binding("", number, inside.split_once('/')?.1)?;
-            let is_forwarded = self.project.services.get(service)?.reach.ports.contains(&port);
-            // Over IPv6, a host forwards only TCP.
-            let is_tcp = inside.ends_with("/tcp");
-            self.entrances
-                .get(service)
-                .filter(|home| is_forwarded && (is_tcp || !home.contains(':')))
-        };
         let ports = container
             .report
             .ports
             .iter()
             .filter(|port| !port.starts_with("[::]") && !port.starts_with(":::"));
-        let at_host = |port: &String| {
-            let Some(rest) = port.strip_prefix("0.0.0.0") else { return port.clone() };
-            let host = stays(rest).unwrap_or(&container.address);
-            if host.contains(':') { format!("[{host}]{rest}") } else { format!("{host}{rest}") }
-        };
-        ports.map(at_host).collect::<Vec<_>>().join(", ")
+        ports.map(|port| self.port_with_address(container, port)).collect::<Vec<_>>().join(", ")
+    }
+
+    fn port_with_address(&self, container: &ContainerView, port: &str) -> String {
+        let Some(rest) = port.strip_prefix("0.0.0.0") else { return port.to_owned() };
+        let host = self
+            .forwarding_address(&container.instance.service, rest)
+            .unwrap_or(&container.address);
+        if host.contains(':') { format!("[{host}]{rest}") } else { format!("{host}{rest}") }
+    }
+
+    /// The address of the home host, if that forwards the port. `rest` has the form `:8080->80/tcp`.
+    fn forwarding_address(&self, service: &str, rest: &str) -> Option<&String> {
+        let (number, inside) = rest.strip_prefix(':')?.split_once("->")?;
+        let port = HostPort::of_binding("", number, inside.split_once('/')?.1)?;
+        let is_forwarded = self.project.services.get(service)?.reach.ports.contains(&port);
+
+        // Over IPv6, a host forwards only TCP.
+        let is_tcp = inside.ends_with("/tcp");
+        self.entrances.get(service).filter(|home| is_forwarded && (is_tcp || !home.contains(':')))
     }
 
     /// What has become of a version.
     pub fn fate(&self, version: &Version) -> Fate {
-        let changing = || self.project.services.iter().filter(|(_, service)| service.is_changing());
+        let mut changing =
+            self.project.services.iter().filter(|(_, service)| service.is_changing());
         let is_last = self.project.history.last() == Some(version);
-        if is_last && changing().any(|(name, _)| self.progress.blocked.contains_key(name)) {
+        if is_last && changing.clone().any(|(name, _)| self.progress.blocked.contains_key(name)) {
             Fate::Paused
         } else if version.own_failure().is_some() {
             Fate::Failed
@@ -135,7 +139,7 @@ impl ProjectView {
             Fate::Replaced
         } else if self.has_services_after(version) {
             Fate::PartlyBack
-        } else if changing().next().is_some() {
+        } else if changing.next().is_some() {
             Fate::UnderWay
         } else {
             Fate::Current

@@ -78,20 +78,24 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
     let (project, name) = (visit.param("project"), visit.param("name"));
     let overview: ProjectOverview =
         visit.overview("project", &[("project", project), ("container", name)]).await?;
-    let missing = || ApiError::missing(format!("{project} has no container {name} on any host."));
     let Row { container: it, used, .. } =
-        overview.listing.rows.first().filter(|_| !name.is_empty()).ok_or_else(missing)?;
+        overview.listing.rows.first().filter(|_| !name.is_empty()).ok_or_else(|| {
+            ApiError::missing(format!("{project} has no container {name} on any host."))
+        })?;
+
     let mut page = Page::below("Projects", name);
     let of_service = url("project", &[("name", project), ("service", &it.instance.service)]);
     page.crumbs.extend([
         Link::new(project, named("project", project)),
         Link::new(&it.instance.service, of_service),
     ]);
+
     let placed = overview.view.placed(it);
     page.badge = Some(state(it, &placed));
     let host = (!it.is_host_up).then(|| Link::new("Open the host", named("host", &it.host)));
     let notice = trouble(&placed).map(|notice| Notice { link: host, ..notice });
     page.add("", Body::Notices(notice.or_else(|| waiting(&placed)).into_iter().collect()));
+
     let details = timeout(ENGINE_MAX, inspect(visit, it)).await.ok().flatten().unwrap_or_default();
     let health =
         details.state.as_ref().and_then(|state| state.health.as_ref()?.log.as_ref()?.last());
@@ -104,11 +108,13 @@ pub(super) async fn show(visit: &Visit<'_>) -> Made {
         let output = if output.is_empty() { "It has printed nothing." } else { &output };
         page.add(title, Body::Pre(Text::lines(output, OUTPUT_BYTES_MAX)));
     }
+
     page.add("", Body::Facts(facts(&overview, it, &details)));
     if let Some(used) = used {
         let used = Resources { millicpus: used.millicpus, memory: used.memory };
         page.add("", visit.plots.show(format!("container {name}"), used));
     }
+
     let scope = logs::Scope { service: &it.instance.service, number: Some(it.instance.number) };
     logs::add(&mut page, visit, &overview, scope, "Log").await;
     Ok(page)
@@ -135,18 +141,21 @@ fn facts(
     let own = versions.find(|service| service.template == it.instance.spec.template);
     let own = own.or(present.filter(|service| !service.is_changing()));
     let image = own.map_or("of an earlier version", |service| &service.image.name);
+
     let started = report.started_at.parse::<Timestamp>().ok();
     let started = started.and_then(|at| u64::try_from(at.as_second()).ok()).map(ago);
+
     // Only the names, because a value may be a secret.
     let variables = details.config.iter().flat_map(|config| config.env.iter().flatten());
     let variables = list(variables.filter_map(|variable| Some(variable.split_once('=')?.0)));
     let hidden = if variables.is_empty() { "" } else { "The values are hidden." };
+
     let limit = details
         .host_config
         .as_ref()
         .and_then(|config| u64::try_from(config.memory?).ok())
         .filter(|bytes| *bytes > 0);
-    let when = |holds: bool, text: String| Cell::new(if holds { text } else { String::new() });
+
     vec![
         (
             "Host",
@@ -154,13 +163,17 @@ fn facts(
         ),
         ("Image", Cell::code(image)),
         ("Started", Cell::new(started.unwrap_or_default())),
-        ("Restarts in a row", when(report.restarts > 0, report.restarts.to_string())),
-        ("Last exit code", when(report.exit_code != 0, report.exit_code.to_string())),
+        ("Restarts in a row", cell_if(report.restarts > 0, report.restarts.to_string())),
+        ("Last exit code", cell_if(report.exit_code != 0, report.exit_code.to_string())),
         ("Memory limit", Cell::new(limit.map_or_default(bytes))),
         ("Ports", Cell::code(view.ports(it))),
         ("Id", Cell::code(report.id.get(..12).unwrap_or(&report.id))),
         ("Environment", Cell::code(variables).note(hidden)),
     ]
+}
+
+fn cell_if(is_shown: bool, text: String) -> Cell {
+    Cell::new(if is_shown { text } else { String::new() })
 }
 
 #[cfg(test)]

@@ -86,8 +86,13 @@ fn shares(used: Resources, capacity: Resources) -> [Cell; 2] {
 
 /// Without a leader there is no overview, and the rest of the page is most needed then.
 fn if_readable<T>(overview: Result<T, ApiError>) -> (Option<T>, Option<Notice>) {
-    let notice = |why| Notice::new(Tone::Warn, &format!("Containers and use can't be read: {why}"));
-    optional(overview).map_or_else(|why| (None, Some(notice(why))), |lines| (lines, None))
+    match optional(overview) {
+        Ok(lines) => (lines, None),
+        Err(why) => {
+            let text = format!("Containers and use can't be read: {why}");
+            (None, Some(Notice::new(Tone::Warn, &text)))
+        }
+    }
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Made {
@@ -96,6 +101,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
         visit.overview::<BTreeMap<String, HostLine>>("hosts", &[]),
     );
     let (members, (lines, unread)) = (members?, if_readable(lines));
+
     let mut all = BTreeMap::<&str, Host<'_>>::new();
     for member in &members {
         all.entry(&member.name).or_default().member = Some(member);
@@ -103,30 +109,11 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
     for (name, line) in lines.iter().flatten() {
         all.entry(name).or_default().line = Some(line);
     }
-    let is_found = |(name, host): &(&str, Host<'_>)| {
-        visit.finds([*name, host.address(), host.role(), host.state().1])
-            || visit.finds(host.labels().iter().map(String::as_str))
-    };
-    let mut found: Vec<_> = all.into_iter().filter(is_found).collect();
+
+    let mut found: Vec<_> =
+        all.into_iter().filter(|(name, host)| matches_search(visit, name, *host)).collect();
     found.sort_by_key(|(_, host)| Reverse((host.state().0 == Tone::Bad, host.role() == "server")));
-    let row = |(name, host): (&str, Host<'_>)| {
-        let (tone, state) = host.state();
-        let mut cells = vec![
-            Cell::link(name, named("host", name)),
-            Cell::badge(tone, state),
-            Cell::new(host.role()),
-            Cell::code(host.address()),
-            Cell::new(host.tag("portolan")),
-            Cell::new(host.line.map_or_default(|line| line.containers.to_string())),
-        ];
-        cells.extend(
-            host.line
-                .filter(|line| line.is_up)
-                .map_or_default(|line| shares(line.used, line.capacity)),
-        );
-        cells.push(Cell::tags(host.labels()));
-        cells
-    };
+
     let columns =
         &["Host", "State", "Role", "Address", "Version", "Containers", "CPU", "Memory", "Labels"];
     let columns = if lines.is_some() { columns } else { &columns[..5] };
@@ -135,15 +122,38 @@ pub(super) async fn list(visit: &Visit<'_>) -> Made {
         "A token needs this rule for that:".into(),
         r#"node_prefix "" { policy = "read" }"#,
     );
+
     let mut page = Page::section("Hosts");
     page.add("", Body::Notices(unread.into_iter().collect()));
     page.list(
         visit,
         "Name, address, role, state or label",
-        Table::paged(visit, columns, found, row),
+        Table::paged(visit, columns, found, host_row),
         none,
     );
     Ok(page)
+}
+
+fn matches_search(visit: &Visit<'_>, name: &str, host: Host<'_>) -> bool {
+    visit.finds([name, host.address(), host.role(), host.state().1])
+        || visit.finds(host.labels().iter().map(String::as_str))
+}
+
+fn host_row((name, host): (&str, Host<'_>)) -> Vec<Cell> {
+    let (tone, state) = host.state();
+    let mut cells = vec![
+        Cell::link(name, named("host", name)),
+        Cell::badge(tone, state),
+        Cell::new(host.role()),
+        Cell::code(host.address()),
+        Cell::new(host.tag("portolan")),
+        Cell::new(host.line.map_or_default(|line| line.containers.to_string())),
+    ];
+    cells.extend(
+        host.line.filter(|line| line.is_up).map_or_default(|line| shares(line.used, line.capacity)),
+    );
+    cells.push(Cell::tags(host.labels()));
+    cells
 }
 
 pub(super) async fn show(visit: &Visit<'_>) -> Made {
@@ -255,10 +265,11 @@ fn add_services(page: &mut Page, name: &str, checks: &[Check], services: Option<
         let tone = worst.entry(&check.service_id).or_default();
         *tone = check.tone().max(*tone);
     }
-    let tone = |id: &str| worst.get(id).max(worst.get("")).copied().unwrap_or_default();
+
     let mut all: Vec<_> =
         services.and_then(|node| node.services).unwrap_or_default().into_values().collect();
-    all.sort_by_key(|service| Reverse(tone(&service.id)));
+    all.sort_by_key(|service| Reverse(service_tone(&worst, &service.id)));
+
     let title = if all.len() > ROWS_MAX {
         format!("The first {ROWS_MAX} of {} services", all.len())
     } else {
@@ -269,14 +280,20 @@ fn add_services(page: &mut Page, name: &str, checks: &[Check], services: Option<
             (Cell::code(service.port.to_string()), Cell::tags(service.tags.iter().flatten()));
         vec![
             Cell::link(&service.name, named("service", &service.name)),
-            health(tone(&service.id)),
+            health(service_tone(&worst, &service.id)),
             port,
             tags,
         ]
     });
     page.add(title, Body::Table(Table::new(&["Service", "Health", "Port", "Tags"], rows)));
-    let own = || checks.iter().filter(|check| check.service_id.is_empty());
-    let rows = own().take(ROWS_MAX).map(|check| vec![check.cell(), health(check.tone())]);
+
+    let of_host = checks.iter().filter(|check| check.service_id.is_empty());
+    let rows = of_host.clone().take(ROWS_MAX).map(|check| vec![check.cell(), health(check.tone())]);
     page.add("Checks of the host", Body::Table(Table::new(&["Check", "Health"], rows)));
-    add_outputs(page, own().map(|check| (name, check)));
+    add_outputs(page, of_host.map(|check| (name, check)));
+}
+
+/// The worst tone of the checks of a service and of its host, whose checks have an empty service id.
+fn service_tone(worst: &BTreeMap<&str, Tone>, id: &str) -> Tone {
+    worst.get(id).max(worst.get("")).copied().unwrap_or_default()
 }

@@ -124,21 +124,30 @@ impl Drain {
 async fn await_discards(fleet: &Fleet, host: &str, before: &[ProjectView]) -> Result<()> {
     let deadline = Instant::now() + PLAN_MAX;
     for old in before {
-        let is_freed = |container: &&ContainerView| {
-            let service = old.project.services.get(&container.instance.service);
-            container.host.eq_ignore_ascii_case(host)
-                && service.is_some_and(|own| own.placement.stays_for == Some(OwnData::Anonymous))
-        };
-        for ContainerView { name, .. } in old.containers.iter().filter(is_freed) {
+        let freed = old
+            .containers
+            .iter()
+            .filter(|container| stays_for_anonymous_volume(old, container, host));
+        for ContainerView { name, .. } in freed {
             let Some(why) = old.progress.stuck.get(name) else { continue };
-            let is_same = |view: ProjectView| view.progress.stuck.get(name) == Some(why);
-            while fleet.project(&old.name).await?.is_some_and(is_same) && Instant::now() < deadline
+            while fleet
+                .project(&old.name)
+                .await?
+                .is_some_and(|view| view.progress.stuck.get(name) == Some(why))
+                && Instant::now() < deadline
             {
                 sleep(PAUSE).await;
             }
         }
     }
     Ok(())
+}
+
+/// Whether a container is on `host`, and an anonymous volume keeps it there.
+fn stays_for_anonymous_volume(view: &ProjectView, container: &ContainerView, host: &str) -> bool {
+    let service = view.project.services.get(&container.instance.service);
+    container.host.eq_ignore_ascii_case(host)
+        && service.is_some_and(|service| service.placement.stays_for == Some(OwnData::Anonymous))
 }
 
 impl Rebalance {
@@ -201,14 +210,20 @@ impl Capacity {
             HostChange { millicpus: self.cpus, memory: self.memory, ..HostChange::default() };
         let HostView { host, settings, .. } =
             Fleet::new(self.target.open()?, false).change_host(name, &change).await?;
-        let or_own = |set, own| if set == 0 { own } else { set };
-        let millicpus = or_own(settings.capacity.millicpus, host.capacity.millicpus);
-        let mebibytes = or_own(settings.capacity.memory, host.capacity.memory) / MEBIBYTE;
+
+        let millicpus = effective_capacity(settings.capacity.millicpus, host.capacity.millicpus);
+        let mebibytes =
+            effective_capacity(settings.capacity.memory, host.capacity.memory) / MEBIBYTE;
         let (whole, part) = (millicpus / 1000, millicpus % 1000 / 10);
         let text =
             format!("Containers may reserve {whole}.{part:02} CPUs and {mebibytes} MiB on {name}.");
         console.print(text).map(|()| DONE)
     }
+}
+
+/// A setting of 0 means that the capacity which the host reports counts.
+fn effective_capacity(configured: u64, reported: u64) -> u64 {
+    if configured == 0 { reported } else { configured }
 }
 
 fn parse_cpus(text: &str) -> Result<u64, &'static str> {
@@ -247,16 +262,17 @@ async fn follow_drain(
     console: &mut Console<'_>,
 ) -> Result<u8> {
     let mut changed_at = Instant::now();
-    let mut say = |line: &str| console.print(printable(line).collect::<String>());
     loop {
         let (projects, mut stuck, mut is_moving) = (fleet.projects().await?, Vec::new(), false);
-        let containers =
-            projects.iter().flat_map(|view| view.containers.iter().map(move |it| (view, it)));
-        let is_left = |it: &ContainerView| {
-            it.host.eq_ignore_ascii_case(name) && it.instance.wanted.is_leaving()
-        };
-        let left: BTreeSet<_> =
-            containers.clone().filter(|(_, it)| is_left(it)).map(|(_, it)| &it.name).collect();
+        let containers = projects
+            .iter()
+            .flat_map(|view| view.containers.iter().map(move |container| (view, container)));
+        let left: BTreeSet<_> = containers
+            .clone()
+            .filter(|(_, container)| is_leaving_host(container, name))
+            .map(|(_, container)| &container.name)
+            .collect();
+
         for (view, found) in containers {
             let ContainerView { name: container, host, instance, report, .. } = found;
             let is_here = host.eq_ignore_ascii_case(name);
@@ -281,7 +297,7 @@ async fn follow_drain(
             } else if left.contains(container) || instance.wanted.is_leaving() {
                 // Its predecessor stands for both, and may stay after all.
             } else if !is_here && (has_arrived || has_failed) && here.remove(container) {
-                say(&format!("{container} has moved to {host}."))?;
+                print_line(console, &format!("{container} has moved to {host}."))?;
                 if let Some(trouble) = view.placed(found).diagnosis().trouble() {
                     failures.push(format!("{container} {trouble}"));
                 }
@@ -290,19 +306,33 @@ async fn follow_drain(
                 is_moving |= !is_here && here.contains(container);
             }
         }
+
         if is_moving && changed_at.elapsed() < STALL_MAX {
             sleep(PAUSE).await;
             continue;
         }
+
         failures.extend(stuck);
         failures.extend(
             is_moving
                 .then(|| "Some containers still move; \"portolan status\" shows why.".to_owned()),
         );
-        failures.iter().try_for_each(|line| say(line))?;
-        say(&format!("{name} is drained, until \"portolan node activate {name}\"."))?;
+        failures.iter().try_for_each(|line| print_line(console, line))?;
+        print_line(
+            console,
+            &format!("{name} is drained, until \"portolan node activate {name}\"."),
+        )?;
         return Ok(if failures.is_empty() { DONE } else { FAILED });
     }
+}
+
+fn is_leaving_host(container: &ContainerView, host: &str) -> bool {
+    container.host.eq_ignore_ascii_case(host) && container.instance.wanted.is_leaving()
+}
+
+/// Prints a line without its control characters.
+fn print_line(console: &mut Console<'_>, line: &str) -> Result<()> {
+    console.print(printable(line).collect::<String>())
 }
 
 #[cfg(test)]

@@ -9,12 +9,12 @@ use fleet_commands::{assume_brought_home, route_changes};
 use fleet_types::api::{Change, Decision, Manner};
 use fleet_types::standby::Standby;
 use fleet_types::volumes::ConversionPlan;
-use fleet_types::{Project, State, keys};
+use fleet_types::{Project, State};
 use planner::transfers::assume_converted;
 use planner::{check_feasible, dry_run, may_be_infeasible};
 
 use super::error::AdminError;
-use super::handle::Admin;
+use super::handle::{Admin, stored_blob};
 
 type Result<T> = std::result::Result<T, AdminError>;
 
@@ -53,9 +53,7 @@ impl Admin {
 
         // The containers of other projects take room too.
         let mut whole = self.state().await?;
-        let blob =
-            |id: &str| Some(records.get(&format!("{}{name}/{id}", keys::BLOB))?.value.clone());
-        assume_brought_home(&mut whole, name, change, blob);
+        assume_brought_home(&mut whole, name, change, |id| stored_blob(records, name, id).cloned());
         Ok(check_feasible(whole, name, after, deployment)?)
     }
 }

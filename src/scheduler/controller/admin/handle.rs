@@ -289,21 +289,23 @@ impl Admin {
                     None => continue,
                 }
             }
+
             let conversions = self.assume_converted(&mut state, name, change, manner)?;
-            let blob_of = |project: &str, id: &str| {
-                Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
-            };
-            let blob = |id: &str| blob_of(name, id).cloned();
+            let blob = |id: &str| stored_blob(&records, name, id).cloned();
             let (mut changed, mut relocation) = self.apply(&state, name, change, &blob)?;
             if let Some(relocation) = &mut relocation {
-                add_other_projects(&state, name, relocation, blob_of);
+                add_other_projects(&state, name, relocation, |project, id| {
+                    stored_blob(&records, project, id)
+                });
             }
+
             self.for_ingress().check_route_options(&state, name, &changed.project)?;
             changed.project.timeout = timeout;
             let standby = self.command_standby(&state, (name, &changed), change, &blob)?;
             let command =
                 Command { project: name, change, sender, state: &state, records: &records };
             command.describe_version(&mut changed);
+
             let dns = dns_after(&state, name, change, &changed.project);
             let mut accepted = Accepted { relocation, conversions, dns, ..Accepted::default() };
             accepted.revision = changed.project.revision;
@@ -330,12 +332,14 @@ impl Admin {
                 name,
                 &changed.project,
             ));
+
             if is_dry_run {
                 let dns = self.for_ingress().preview_dns(&state, name, &changed.project).await;
                 let after = (changed.project, standby.record);
                 accepted.decisions.extend(foresee(state, (name, change), after, blob));
                 return Ok(dns.add_to(accepted));
             }
+
             changed.project.keeps_keys =
                 Box::pin(note_external_volumes(&self.client, &state, name, change)).await?;
             let snapshot = Snapshot { records, state };
@@ -406,8 +410,9 @@ impl Admin {
             );
         }
 
-        let blob = |id: &str| changed.blobs.get(id).cloned().or_else(|| stored(id));
-        Ok(planner::standby::apply(state, (name, &changed.project), change, &blob)?)
+        Ok(planner::standby::apply(state, (name, &changed.project), change, &|id: &str| {
+            changed.blobs.get(id).cloned().or_else(|| stored(id))
+        })?)
     }
 
     async fn create_networks(&self, state: &State, deployment: &Deployment) -> Result<()> {
@@ -521,6 +526,7 @@ impl Admin {
                 "the project has too many services: its record may have {PROJECT_BYTES_MAX} bytes"
             ));
         }
+
         let (mut batch, mut conditions) = (Batch::default(), Vec::new());
         for (id, blob) in &changed.blobs {
             let key = format!("{}{name}/{id}", keys::BLOB);
@@ -530,18 +536,21 @@ impl Admin {
                 None => batch.add(all.set(&key, blob), blob.0.len()),
             }
         }
+
         if is_confined || changed.project.routes().next().is_some() {
             // Of two commands that claim a route, a port or a name at the same moment, one begins anew and sees the other.
             let claims = all.save(CLAIMS, read.get(CLAIMS), &Raw::default());
             conditions.push(claims.with_new_version());
         }
+
         // Hosts remove images by this record, so it must never be older than the project.
-        let stored = |id: &str| Some(&read.get(&format!("{}{name}/{id}", keys::BLOB))?.value);
-        let blob = |id: &str| changed.blobs.get(id).or(stored(id));
-        let kept = Raw::of(&kept_images(&changed.project, blob));
+        let kept = Raw::of(&kept_images(&changed.project, |id| {
+            new_or_stored_blob(changed, read, name, id)
+        }));
         conditions.push(all.set(&format!("{}{name}", keys::IMAGES), &kept));
         conditions.push(all.save(&key, read.get(&key), &record));
         let mut bytes = record.0.len() + kept.0.len();
+
         // The leader may have moved the data, and with it the home host of a project that is not deployed.
         let standby_key = format!("{}{name}", keys::STANDBY);
         let stored_standby = read.get(&standby_key);
@@ -552,7 +561,11 @@ impl Admin {
         } else if stored_standby.is_some() {
             conditions.push(all.expect(&standby_key, stored_standby));
         }
-        if let Some(home) = data_home(state, (name, &changed.project), change, blob) {
+
+        let home = data_home(state, (name, &changed.project), change, |id| {
+            new_or_stored_blob(changed, read, name, id)
+        });
+        if let Some(home) = home {
             let key = format!("{}{name}", keys::HOME);
             let home = Raw(home.encode(read.get(&key).map(|stored| &stored.value.0)));
             conditions.push(all.save(&key, read.get(&key), &home));
@@ -564,6 +577,7 @@ impl Admin {
             conditions.push(save);
             bytes += size;
         }
+
         batch.add_together(conditions, bytes);
         for part in batch.parts {
             if !self.client.transact(part).await?.is_applied() {
@@ -600,15 +614,14 @@ impl Admin {
         for _ in 0..ATTEMPTS_MAX {
             let Snapshot { records, mut state } =
                 self.read(|key| !key.starts_with(keys::STATUS)).await?;
-            let missing =
-                || AdminError::NotFound(format!("there is no host {name} with a Docker Engine"));
-            let name = state
+            let host = state
                 .hosts
                 .keys()
                 .find(|host| host.eq_ignore_ascii_case(name))
-                .ok_or_else(missing)?
+                .ok_or_else(|| missing_host(name))?
                 .clone();
-            let settings = state.settings.entry(name.clone()).or_default();
+
+            let settings = state.settings.entry(host.clone()).or_default();
             for (label, value) in &change.labels {
                 check_label(label, value.as_deref())?;
                 match value {
@@ -619,37 +632,67 @@ impl Admin {
             if settings.labels.len() > LABELS_MAX {
                 return refuse(format!("a host may have {LABELS_MAX} labels"));
             }
+
             if let Some(is_drained) = change.is_drained {
                 settings.is_drained = is_drained;
                 settings.discards_anonymous = is_drained && change.discards_anonymous;
             }
             settings.capacity.millicpus = change.millicpus.unwrap_or(settings.capacity.millicpus);
             settings.capacity.memory = change.memory.unwrap_or(settings.capacity.memory);
-            let key = format!("{}{name}", keys::SETTINGS);
+
+            let key = format!("{}{host}", keys::SETTINGS);
             let record = Raw(settings.encode(records.get(&key).map(|stored| &stored.value.0)));
             let save =
                 store::records::<Raw>(&self.client, "").save(&key, records.get(&key), &record);
             if self.client.transact([save]).await?.is_applied() {
-                return views::fleet(&state, &self.name).hosts.remove(&name).ok_or_else(missing);
+                return views::fleet(&state, &self.name)
+                    .hosts
+                    .remove(&host)
+                    .ok_or_else(|| missing_host(name));
             }
         }
         refuse(format!("others change host {name} at the same time; try again"))
     }
 }
 
+fn missing_host(name: &str) -> AdminError {
+    AdminError::NotFound(format!("there is no host {name} with a Docker Engine"))
+}
+
 fn check_label(label: &str, value: Option<&str>) -> Result<()> {
-    let is_plain = |text: &str| text.len() <= NAME_BYTES_MAX && !text.contains(char::is_control);
-    if !is_name(&label.replace('/', ".")) || !value.is_none_or(is_plain) {
+    if !is_name(&label.replace('/', ".")) || !value.is_none_or(is_label_value) {
         return refuse(format!(
             "{label:?} is no valid label; its name has letters, digits and _.-/"
         ));
     }
+
     if label == HOST_INGRESS_ADDRESS
         && value.is_some_and(|text| ingress::parse_addresses(text).is_none())
     {
         return refuse(format!("{label} takes up to four IP addresses, with commas between them"));
     }
     Ok(())
+}
+
+fn is_label_value(text: &str) -> bool {
+    text.len() <= NAME_BYTES_MAX && !text.contains(char::is_control)
+}
+
+pub(super) fn stored_blob<'a>(
+    records: &'a BTreeMap<String, Stored<Raw>>,
+    project: &str,
+    id: &str,
+) -> Option<&'a Raw> {
+    Some(&records.get(&format!("{}{project}/{id}", keys::BLOB))?.value)
+}
+
+fn new_or_stored_blob<'a>(
+    changed: &'a Changed,
+    records: &'a BTreeMap<String, Stored<Raw>>,
+    project: &str,
+    id: &str,
+) -> Option<&'a Raw> {
+    changed.blobs.get(id).or(stored_blob(records, project, id))
 }
 
 /// The ids of the templates of some services, by their names.

@@ -63,14 +63,16 @@ pub(crate) fn summary(
 fn add_ports(state: &State, view: &mut ProjectView) {
     for (name, host) in state.hosts.iter().filter(|(name, _)| state.standing(name) == Standing::Up)
     {
-        let problems = host.port_problems(name).filter(|own| own.project() == Some(&view.name));
+        let problems =
+            host.port_problems(name).filter(|problem| problem.project() == Some(&view.name));
         view.closed_ports.extend(problems.map(|problem| problem.to_string()));
+
         if *name == view.project.home {
-            let is_closed =
-                |service| host.closed_ports.contains_key(&overlay::service_id(&view.name, service));
             let services = view.project.services.iter();
-            let open = services
-                .filter(|(name, service)| !service.reach.ports.is_empty() && !is_closed(name));
+            let open = services.filter(|(name, service)| {
+                !service.reach.ports.is_empty()
+                    && !host.closed_ports.contains_key(&overlay::service_id(&view.name, name))
+            });
             view.entrances = open.map(|(name, _)| (name.clone(), host.address.clone())).collect();
         }
     }

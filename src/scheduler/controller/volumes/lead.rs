@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use planner::transfers::{Facts, advance, has_arrived};
 use planner::{Plan, WorkError, log_transfer, users};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 /// How long a command may be silent. This covers several renewals, and an election.
@@ -48,6 +48,13 @@ struct Attempts {
     failures: u32,
     /// When the last one has ended, and how.
     last: Option<(Instant, Result<(), WorkError>)>,
+}
+
+impl Attempts {
+    /// Whether this task carries out the attempt that is under way.
+    fn runs_as(&self, task: Id) -> bool {
+        self.running.as_ref().is_some_and(|handle| handle.id() == task)
+    }
 }
 
 pub(crate) struct Lead {
@@ -147,21 +154,16 @@ impl Lead {
         if !is_due || attempts.running.is_some() || !is_work && self.tasks.len() >= TIDYING_MAX {
             return;
         }
-        let ask = |host: &String, request: Request| {
-            let remote = Remote::new(Arc::clone(&engines), host);
-            async move { remote.ask(&request).await }.boxed()
-        };
+
         let work: BoxFuture<'static, _> = match chore {
-            Chore::Discard(host, name) => ask(host, Request::Discard(name.clone())),
-            Chore::SetAside(host, name) => ask(host, Request::SetAside(name.clone())),
+            Chore::Discard(host, name) => ask(engines, host, Request::Discard(name.clone())),
+            Chore::SetAside(host, name) => ask(engines, host, Request::SetAside(name.clone())),
             Chore::Work(id) => {
-                let is_up = |host: &String| state.standing(host) == Standing::Up;
-                let is_ready = |transfer: &&Transfer| {
-                    is_up(&transfer.to)
-                        && (transfer.kind != Kind::Move || transfer.from.iter().all(is_up))
-                };
-                let transfer =
-                    state.transfers.open().find(|transfer| transfer.id == *id).filter(is_ready);
+                let transfer = state
+                    .transfers
+                    .open()
+                    .find(|transfer| transfer.id == *id)
+                    .filter(|transfer| are_hosts_up(state, transfer));
                 let Some(transfer) = transfer else { return };
                 carry_out(engines, transfer.clone()).boxed()
             }
@@ -183,11 +185,8 @@ impl Lead {
         };
         let result = result.map_err(WorkError::Failed);
 
-        let is_its = |attempts: &Attempts| {
-            attempts.running.as_ref().is_some_and(|handle| handle.id() == task)
-        };
         if let Some((chore, attempts)) =
-            self.chores.iter_mut().find(|(_, attempts)| is_its(attempts))
+            self.chores.iter_mut().find(|(_, attempts)| attempts.runs_as(task))
         {
             let last = attempts.last.as_ref().map(|(_, result)| result);
             if let Some(error) = result.as_ref().err().filter(|_| last != Some(&result)) {
@@ -220,25 +219,47 @@ fn needed(state: &State) -> BTreeSet<Chore> {
     if transfers.list.is_empty() && transfers.leftovers.is_empty() {
         return needed;
     }
+
     let working = transfers
         .open()
         .filter(|transfer| transfer.step == Step::Working && transfer.kind != Kind::Backup);
     needed.extend(working.map(|transfer| Chore::Work(transfer.id)));
+
     for (host, record) in &state.hosts {
         let mut leftovers = transfers.leftovers.get(host).cloned().unwrap_or_default();
-        let is_up = || state.standing(host) == Standing::Up;
         for name in record.volumes.keys() {
             let Some((volume, id)) = incoming_for(name) else { continue };
-            if transfers.open().all(|transfer| transfer.id != id) && is_up() {
+            if transfers.open().all(|transfer| transfer.id != id) && is_up(state, host) {
                 needed.insert(Chore::Discard(host.clone(), name.clone()));
                 // A late request could still give this copy the volume's name.
                 leftovers.remove(volume);
             }
         }
-        let leftovers = leftovers.into_iter().filter(|_| is_up());
+
+        let leftovers = leftovers.into_iter().filter(|_| is_up(state, host));
         needed.extend(leftovers.map(|name| Chore::SetAside(host.clone(), name)));
     }
     needed
+}
+
+fn is_up(state: &State, host: &str) -> bool {
+    state.standing(host) == Standing::Up
+}
+
+/// Whether the target of a transfer is up, and for a move also its source.
+fn are_hosts_up(state: &State, transfer: &Transfer) -> bool {
+    is_up(state, &transfer.to)
+        && (transfer.kind != Kind::Move || transfer.from.iter().all(|host| is_up(state, host)))
+}
+
+/// The work that sends one request to a host.
+fn ask(
+    engines: Arc<dyn Engines>,
+    host: &str,
+    request: Request,
+) -> BoxFuture<'static, Result<(), VolumeError>> {
+    let remote = Remote::new(engines, host);
+    async move { remote.ask::<()>(&request).await }.boxed()
 }
 
 /// Gives the new host the data of a transfer under the volumes' names.

@@ -141,13 +141,13 @@ async fn build_on(
         command.env("DOCKER_API_VERSION", api.to_string());
     }
 
-    let on_host = |error: ImageError| error.on(worker.host);
-    let arrival = Arrival::expect(&worker.docker).await.map_err(on_host)?;
+    let arrival = Arrival::expect(&worker.docker).await.map_err(|error| error.on(worker.host))?;
     if options.only_checks {
         context.say(job, &format!("checking on {}", worker.host));
     } else {
         context.reach(job, Milestone::Building, &format!("building on {}", worker.host));
     }
+
     let last_lines = parking_lot::Mutex::new(VecDeque::new());
     let report = |line: String| {
         (context.progress)(Notice::Output { service: &service.name, line: &line });
@@ -161,6 +161,7 @@ async fn build_on(
         result = run(command, &plan.input, &report) => result.map_err(ImageError::Client)?,
         error = forward(&listener, context, worker.host) => return Err(error.on(worker.host)),
     };
+
     if !has_succeeded {
         let (name, last_lines) = (job.name.clone(), last_lines.into_inner().into());
         let mut old_engine = None;
@@ -174,10 +175,14 @@ async fn build_on(
     if options.only_checks {
         return Ok(String::new());
     }
-    arrival.mark(&job.name, &job.name, Purpose::Source).await.map_err(on_host)?;
+
+    arrival
+        .mark(&job.name, &job.name, Purpose::Source)
+        .await
+        .map_err(|error| error.on(worker.host))?;
     context.reach(job, Milestone::Built, "built");
-    let built = inspect(&worker.docker, &job.name).await.map_err(on_host)?;
-    built.and_then(|image| image.id).ok_or_else(|| on_host(ImageError::Absent))
+    let built = inspect(&worker.docker, &job.name).await.map_err(|error| error.on(worker.host))?;
+    built.and_then(|image| image.id).ok_or_else(|| ImageError::Absent.on(worker.host))
 }
 
 fn client(environment: &BTreeMap<String, String>) -> Command {

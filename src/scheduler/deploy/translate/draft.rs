@@ -19,16 +19,19 @@ macro_rules! object {
 pub(super) use object;
 
 pub(super) fn without_empty(pairs: Vec<(&str, Value)>) -> Map<String, Value> {
-    let is_set = |value: &Value| match value {
+    let set = pairs.into_iter().filter(|(_, value)| is_set(value));
+    set.map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+fn is_set(value: &Value) -> bool {
+    match value {
         Value::Null => false,
         Value::Bool(value) => *value,
         Value::Number(number) => number.as_i64() != Some(0),
         Value::String(text) => !text.is_empty(),
         Value::Array(list) => !list.is_empty(),
         Value::Object(map) => !map.is_empty(),
-    };
-    let set = pairs.into_iter().filter(|(_, value)| is_set(value));
-    set.map(|(key, value)| (key.to_owned(), value)).collect()
+    }
 }
 
 /// A service during its translation.
@@ -164,6 +167,6 @@ pub(super) fn is_global(service: &compose::Service) -> bool {
 }
 
 fn chooses_hosts(service: &compose::Service) -> bool {
-    let has_constraints = |deploy: &compose::Deploy| !deploy.placement.constraints.is_empty();
-    is_global(service) || service.deploy.as_ref().is_some_and(has_constraints)
+    is_global(service)
+        || service.deploy.as_ref().is_some_and(|deploy| !deploy.placement.constraints.is_empty())
 }

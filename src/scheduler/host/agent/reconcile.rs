@@ -84,8 +84,11 @@ impl<R: Runtime> Reconciler<R> {
             self.work.collect();
             let listing =
                 async { Ok((self.runtime.containers().await?, self.runtime.inventory().await?)) };
-            let no_answer = || Err(RuntimeError::Unreachable("it takes too long".to_owned()));
-            let found = match timeout(LISTING_MAX, listing).await.unwrap_or_else(|_| no_answer()) {
+            let listed = timeout(LISTING_MAX, listing)
+                .await
+                .unwrap_or_else(|_| Err(RuntimeError::Unreachable("it takes too long".to_owned())));
+
+            let found = match listed {
                 Ok((containers, mut host)) => {
                     if self.gates.is_none() {
                         host.standby = None;
@@ -105,11 +108,13 @@ impl<R: Runtime> Reconciler<R> {
                     Observed { host, statuses: self.with_new_content(&projects), is_busy: false }
                 }
             };
+
             observed.send_if_modified(|known| {
                 let differs = *known != found;
                 *known = found;
                 differs
             });
+
             tokio::select! {
                 () = self.runtime.changed() => {}
                 _ = desired.changed() => {}
@@ -338,9 +343,11 @@ impl<R: Runtime> Reconciler<R> {
     fn prepare(&mut self, key: Key, instance: &Instance, report: &Report, spares: &[&Container]) {
         let upcoming = instance.rollout.upcoming.as_deref();
         let readiness = upcoming.map(|next| self.templates.get(&key.project, next));
-        let is_upcoming =
-            |spare: &Container| upcoming.is_some_and(|next| next.incarnation == spare.incarnation);
-        if let Some(stale) = spares.iter().find(|spare| !is_upcoming(spare)) {
+        let stale = spares
+            .iter()
+            .find(|spare| upcoming.is_none_or(|next| next.incarnation != spare.incarnation));
+
+        if let Some(stale) = stale {
             let (id, with_volumes) = (stale.report.id.clone(), false);
             self.work.try_once(
                 key,
@@ -375,15 +382,16 @@ impl<R: Runtime> Reconciler<R> {
             *self.work.checker(key) = RolloutChecker::default();
             return None;
         }
+
         // The failures of an earlier order don't count, and a start has not ended before its hooks have.
         self.work.note_order(key, instance.order);
+
         // A container that a reboot or the end of the lease has stopped has not failed.
-        let is_halted =
-            |container: &&Container| container.was_interrupted || self.work.was_fenced(key);
         let report = current(instance, containers)
-            .filter(|container| !is_halted(container))
+            .filter(|container| !container.was_interrupted && !self.work.was_fenced(key))
             .map(|container| &container.report);
         let report = report.filter(|_| !self.work.is_starting(key));
+
         let observation = Observation { instance, report, error: self.work.refusal(key) };
         let (rollout_status, due) =
             self.work.checker(key).check(rollout_check, observation, time::now());

@@ -91,22 +91,14 @@ impl RolloutChecker {
         if self.has_passed {
             return (RolloutStatus::Passed, None);
         }
-        let is_this_run = |report: &&Report| {
-            // An earlier agent has stopped it for lack of a lease, and this one starts it again.
-            let is_fenced = instance.spec.is_singleton
-                && instance.spec.restart != Restart::Never
-                && self.started.is_none()
-                && (report.phase, report.exit_code) == (Phase::Exited, TERMINATED);
-            report.phase != Phase::Created
-                && instance.options.restart_if_started_at.as_ref() != Some(&report.started_at)
-                && !is_fenced
-        };
-        let report = report.filter(is_this_run);
+
+        let report = report.filter(|report| self.is_this_run(instance, report));
         let started =
             *self.started.insert(self.started.filter(|_| report.is_some()).unwrap_or(now));
         let allowed_until = started + report.map_or(Duration::ZERO, Report::start_allowance);
         let is_down = report.is_some_and(|report| awaits_restart(instance, report));
         self.follow_runs(report, is_down, now);
+
         let is_late = now >= started + LISTENING_MAX && self.worked.is_none();
         let trouble = error.map(|error| Failure::Trouble(Trouble::Error(error))).or_else(|| {
             let report = report?;
@@ -126,6 +118,7 @@ impl RolloutChecker {
         if self.failed.is_none() || trouble.is_none() && !check.is_update {
             self.failed = trouble.map(|why| (now, why));
         }
+
         match (&self.failed, report) {
             (Some((at, _)), _) if now < *at + LAST_LOOK => {
                 (RolloutStatus::Failing, Some(*at + LAST_LOOK))
@@ -141,6 +134,18 @@ impl RolloutChecker {
             (None, Some(_)) if is_down => (RolloutStatus::Pending, Some(allowed_until)),
             (None, Some(report)) => self.watch(check, report, (started, now)),
         }
+    }
+
+    /// Whether a report describes the run that is checked, and not the time before its start.
+    fn is_this_run(&self, instance: &Instance, report: &Report) -> bool {
+        // An earlier agent has stopped it for lack of a lease, and this one starts it again.
+        let is_fenced = instance.spec.is_singleton
+            && instance.spec.restart != Restart::Never
+            && self.started.is_none()
+            && (report.phase, report.exit_code) == (Phase::Exited, TERMINATED);
+        report.phase != Phase::Created
+            && instance.options.restart_if_started_at.as_ref() != Some(&report.started_at)
+            && !is_fenced
     }
 
     /// Notes a restart. What the container has shown before it no longer counts.

@@ -151,10 +151,8 @@ fn create(outdated: &[&Container]) -> Step {
     match (unfinished, outdated) {
         (Some(unfinished), [_]) => Step::Rename(unfinished.report.id.clone()),
         (Some(unfinished), _) => {
-            let has_taken_over = |old: &&&Container| {
-                unfinished.report.phase.is_alive() && !old.report.phase.is_alive()
-            };
-            remove(outdated.iter().find(has_taken_over).unwrap_or(unfinished), false)
+            let replaced = outdated.iter().find(|old| has_taken_over(unfinished, old));
+            remove(replaced.unwrap_or(unfinished), false)
         }
         (None, _) => Step::Create {
             predecessor: outdated.first().map(|container| container.report.id.clone()),
@@ -162,24 +160,30 @@ fn create(outdated: &[&Container]) -> Step {
     }
 }
 
+fn has_taken_over(replacement: &Container, old: &Container) -> bool {
+    replacement.report.phase.is_alive() && !old.report.phase.is_alive()
+}
+
 fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option<Step> {
-    let (report, id) = (&container.report, || container.report.id.clone());
+    let report = &container.report;
     let is_stale = instance.options.restart_if_started_at.as_ref() == Some(&report.started_at);
     if report.phase.is_alive() {
-        return is_stale.then(|| Step::Stop(id()));
+        return is_stale.then(|| Step::Stop(report.id.clone()));
     }
+
     if instance.run.is_some() && report.phase != Phase::Created {
         return None;
     }
     if report.phase == Phase::Created || is_stale || container.was_interrupted || owes_start {
-        return Some(Step::Start(id()));
+        return Some(Step::Start(report.id.clone()));
     }
+
     let restarts = match instance.spec.restart {
         Restart::Never => false,
         Restart::OnFailure => report.exit_code != 0,
         Restart::Always => true,
     };
-    (instance.spec.is_singleton && restarts).then(|| Step::Revive(id()))
+    (instance.spec.is_singleton && restarts).then(|| Step::Revive(report.id.clone()))
 }
 
 /// Whether the steps of `pre_start` come before the next start. A start after a reboot is not the one that was ordered.

@@ -304,11 +304,9 @@ impl<R: Runtime> Work<R> {
         if !assignment.takes_over {
             memory.foreign = None;
         }
-        let is_replaced = |container: &&Container| {
-            let instance = assignment.instances.get(&container.instance);
-            instance.is_some_and(|instance| instance.wanted.is_active())
-        };
-        memory.foreign.iter().flatten().filter(is_replaced).cloned().collect()
+
+        let foreign = memory.foreign.iter().flatten();
+        foreign.filter(|container| is_replaced(container, assignment)).cloned().collect()
     }
 
     /// Whether any call for a project is under way.
@@ -318,18 +316,17 @@ impl<R: Runtime> Work<R> {
 
     /// When the next pause in a project ends, or a revived singleton counts as recovered.
     pub(super) fn next_retry(&self, project: &str, after: Instant) -> Option<Instant> {
-        let times =
-            |memory: &Memory| [memory.retry_at, memory.revived.map(|(_, at)| at + STABLE_AFTER)];
-        let all = self.memory.range(Key::all_of(project)).flat_map(|(_, memory)| times(memory));
+        let all =
+            self.memory.range(Key::all_of(project)).flat_map(|(_, memory)| memory.deadlines());
         all.flatten().filter(|at| *at > after).min()
     }
 
     /// Forgets the keys of a project that [`Self::note_order`] was not called for since the last call.
     pub(super) fn forget_unseen(&mut self, project: &str) {
-        let is_unseen = |_: &Key, memory: &mut Memory| {
+        let unseen = self.memory.extract_if(Key::all_of(project), |_, memory| {
             !std::mem::take(&mut memory.is_seen) && !memory.has_call()
-        };
-        self.memory.extract_if(Key::all_of(project), is_unseen).for_each(drop);
+        });
+        unseen.for_each(drop);
     }
 
     /// Stops a singleton, and remembers to start it when the host has a lease again. This doesn't wait for a call that is
@@ -573,6 +570,11 @@ impl Memory {
         self.is_busy || self.is_fencing
     }
 
+    /// When the pause after a failure ends, and when a revived singleton counts as recovered.
+    fn deadlines(&self) -> [Option<Instant>; 2] {
+        [self.retry_at, self.revived.map(|(_, at)| at + STABLE_AFTER)]
+    }
+
     fn take_in(&mut self, key: &Key, result: Result<Done, RuntimeError>) {
         if let Ok(Done::Fenced(stopped)) = result {
             return self.take_in_fence(key, stopped);
@@ -633,6 +635,12 @@ impl Memory {
         }
         (self.error, self.retry_at) = (Some(error), Some(time::now() + pause(self.failures)));
     }
+}
+
+/// Whether an active instance takes the place of a container of Docker Compose.
+fn is_replaced(container: &Container, assignment: &Assignment) -> bool {
+    let instance = assignment.instances.get(&container.instance);
+    instance.is_some_and(|instance| instance.wanted.is_active())
 }
 
 #[cfg(test)]

@@ -81,12 +81,9 @@ impl Route {
         &self,
         next: impl Iterator<Item = &'a Self>,
     ) -> Option<&'static str> {
-        let covers = |route: &&Self| {
-            let rest = self.path.strip_prefix(&route.path);
-            route.host == self.host
-                && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        let new = &next.filter(covers).max_by_key(|route| route.path.len())?.options;
+        let covering = next.filter(|route| self.is_covered_by(route));
+        let new = &covering.max_by_key(|route| route.path.len())?.options;
+
         if self.options.users.is_some() && new.users.is_none() && new.new_users.is_none() {
             Some("basic_auth")
         } else if self.options.forward_auth.is_some() && new.forward_auth.is_none() {
@@ -94,6 +91,12 @@ impl Route {
         } else {
             (!self.options.allow.is_empty() && new.allow.is_empty()).then_some("allow")
         }
+    }
+
+    /// Whether `route` has the same host, and this path or a parent of it.
+    fn is_covered_by(&self, route: &Self) -> bool {
+        let rest = self.path.strip_prefix(&route.path);
+        route.host == self.host && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// The port on which the copies have to listen. A redirect needs none.
@@ -126,11 +129,12 @@ impl Route {
 
 /// Whether a text is the name of a network or of a service in DNS.
 pub(super) fn is_target(name: &str) -> bool {
-    let is_label = |label: &str| {
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        (1..=63).contains(&label.len()) && label.bytes().all(is_valid)
-    };
-    name.len() <= PART_BYTES_MAX && name.split('.').all(is_label)
+    name.len() <= PART_BYTES_MAX && name.split('.').all(is_target_label)
+}
+
+fn is_target_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 /// Whether a text is a host name, or a wildcard for the names that are one label longer than a host name.
@@ -145,29 +149,33 @@ pub fn wildcard_of(host: &str) -> String {
 
 /// Whether a text is a host name in lower case, and no address.
 pub fn is_host(text: &str) -> bool {
-    let is_label = |label: &str| {
-        let is_valid = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-        (1..=63).contains(&label.len())
-            && label.bytes().all(is_valid)
-            && label.trim_matches('-') == label
-    };
-    let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
     text.len() <= 253
-        && text.split('.').all(is_label)
+        && text.split('.').all(is_host_label)
         && !text.rsplit('.').next().is_some_and(is_number)
+}
+
+fn is_host_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && label.trim_matches('-') == label
+}
+
+fn is_number(label: &str) -> bool {
+    label.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether a text is empty, or a path of a few plain segments without a slash at its end.
 pub fn is_path(text: &str) -> bool {
-    let is_segment = |segment: &str| {
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._~-".contains(&byte);
-        !matches!(segment, "" | "." | "..") && segment.bytes().all(is_valid)
-    };
     let mut segments = text.split('/');
     text.len() <= PART_BYTES_MAX
         && segments.next() == Some("")
         && segments.clone().count() <= SEGMENTS_MAX
-        && segments.all(is_segment)
+        && segments.all(is_path_segment)
+}
+
+fn is_path_segment(segment: &str) -> bool {
+    !matches!(segment, "" | "." | "..")
+        && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._~-".contains(&byte))
 }
 
 impl Project {
