@@ -21,11 +21,12 @@ services:
 const READ: &str = "(portolan status || true) | grep broken | sort
     portolan compose -p broken ps -a --format '{{.Name}}: {{.FleetStatus}}, {{.Reason}}'";
 
-const EXPECTED: [&str; 5] = [
+const EXPECTED: [&str; 6] = [
     "broken-refused-1 on h3 can't start: ",
     "broken-sick-1 on h2 is unhealthy",
     "broken-ended-1 on h1 has exited with code 3",
     "after of broken can't go on: broken-sick-1 is unhealthy",
+    "broken-after-1: created, broken-sick-1 is unhealthy",
     "broken-nowhere-1 has no place: no host fits: h1 doesn't meet node.labels.zone == moon",
 ];
 
@@ -45,7 +46,7 @@ impl<'a> Broken<'a> {
 
         let before = hosts[0].run(READ).stdout;
         for host in hosts {
-            host.run(&format!("cat >/srv/problems <<'END'\n{before}END"));
+            host.run(&format!("cat >/srv/problems <<'END'\n{before}\nEND"));
         }
         Self { hosts, project }
     }
