@@ -134,7 +134,7 @@ pub(super) async fn follow(pending: PendingChange, console: &mut Console<'_>) ->
     match &finished.view {
         Some(view) => print_events(&story.last_events(view, &finished.expectation), console)?,
         None => {
-            print_events(&story.events(&ProjectView::default(), &finished.expectation), console)?
+            print_events(&story.events(&ProjectView::default(), &finished.expectation), console)?;
         }
     }
 

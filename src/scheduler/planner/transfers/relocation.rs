@@ -120,7 +120,7 @@ pub fn add_other_projects<'a>(
             services.filter_map(|service| Template::decode(&blob(other, &service.template)?.0).ok())
         {
             mounted_paths(&template).for_each(|(path, is_written)| {
-                note_overlaps(paths, project, other, path, is_written)
+                note_overlaps(paths, project, other, path, is_written);
             });
         }
     }
