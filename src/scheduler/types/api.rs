@@ -421,6 +421,9 @@ pub struct ContainerView {
     pub address: String,
     /// Whether the host is up. If it is not, the report is the last one that it sent.
     pub is_host_up: bool,
+    /// Why it is not up although its agent answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_problem: Option<String>,
     /// What the leader asks for.
     pub instance: Instance,
     /// What the host reports. It has done what the leader asks for if the two orders are equal.

@@ -40,6 +40,8 @@ pub struct Placed<'a> {
     pub host: &'a str,
     /// Whether that host can be relied on. If it can't, the report is the last one that it sent.
     pub standing: Standing,
+    /// Why that host can't run containers although its agent has a lease, as when its Engine hangs.
+    pub host_problem: Option<&'a str>,
     /// Its order.
     pub instance: &'a Instance,
     /// The report of its host. It is empty if there is none yet.
@@ -80,6 +82,8 @@ pub enum Fault<'a> {
 pub enum Wait<'a> {
     /// The last attempt of its host had this error. That is no fault while an image is on its way, or if a new order has come.
     Attempt(&'a str),
+    /// The agent of its host reports that it can't run containers.
+    Engine(&'a str),
     /// It should leave its host, and can't.
     Stuck(&'a Reason<Stuck>),
     /// Its host has not carried out the order yet.
@@ -134,6 +138,11 @@ impl<'a> Placed<'a> {
 
     fn wait(&self) -> Option<Wait<'a>> {
         let Self { name, instance, report, progress, .. } = *self;
+        // While the Engine doesn't answer, the report is outdated. A container that is to stay as it is doesn't need the Engine.
+        let needs_engine = instance.wanted.is_active() || !self.is_order_done();
+        if needs_engine && let Some(why) = self.host_problem {
+            return Some(Wait::Engine(why));
+        }
         if let Some(error) = &report.error {
             return Some(Wait::Attempt(error));
         }
@@ -144,14 +153,14 @@ impl<'a> Placed<'a> {
         let awaited = progress.waiting.get(&instance.service).map(Wait::Awaited);
         let of_service =
             awaited.or_else(|| progress.blocked.get(&instance.service).map(Wait::Blocked));
-        match &report.hold {
-            None => of_service,
-            // A host that is down takes no step, and the pull of an image says less than the dependency that comes after it.
-            Some(hold) if hold.kind.as_ref().is_some_and(Hold::is_ordinary) => {
-                of_service.or(self.is_host_up().then_some(Wait::Host(hold)))
-            }
-            Some(hold) => Some(Wait::Host(hold)),
+        let Some(hold) = &report.hold else { return of_service };
+        if !hold.kind.as_ref().is_some_and(Hold::is_ordinary) {
+            return Some(Wait::Host(hold));
         }
+
+        // A host that is down takes no step. Before the order to run, a pull says less than the dependency that comes after it.
+        let of_host = self.is_host_up().then_some(Wait::Host(hold));
+        if self.is_unstarted() { of_service.or(of_host) } else { of_host.or(of_service) }
     }
 
     /// Whether its host has a lease, and the Engine there answers.
@@ -190,6 +199,7 @@ impl fmt::Display for Wait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Attempt(error) => f.write_str(error),
+            Self::Engine(why) => write!(f, "its host can't run containers: {why}"),
             Self::Stuck(why) => why.fmt(f),
             Self::Host(why) => why.fmt(f),
             Self::Awaited(what) => write!(f, "waits for {what}"),
@@ -216,10 +226,25 @@ impl State {
         let progress = self.progress.get(project).unwrap_or(&NO_PROGRESS);
         let status = self.statuses.get(project).and_then(|statuses| statuses.get(host));
         let standing = self.standing(host);
+        let host_problem = if self.live.contains(host) {
+            self.hosts.get(host).and_then(|host| host.problem.as_deref())
+        } else {
+            None
+        };
 
         assignment.instances.iter().map(move |(name, instance)| {
             let report = status.and_then(|status| status.reports.get(name)).unwrap_or(&NO_REPORT);
-            Placed { project, name, host, standing, instance, report, record, progress }
+            Placed {
+                project,
+                name,
+                host,
+                standing,
+                host_problem,
+                instance,
+                report,
+                record,
+                progress,
+            }
         })
     }
 
@@ -230,6 +255,7 @@ impl State {
             host: container.host.to_owned(),
             address: self.hosts.get(container.host).map_or_default(|host| host.address.clone()),
             is_host_up: container.is_host_up(),
+            host_problem: container.host_problem.map(str::to_owned),
             instance: container.instance.clone(),
             report: container.report.clone(),
         }
@@ -258,6 +284,7 @@ impl ContainerView {
             name,
             host,
             standing,
+            host_problem: self.host_problem.as_deref(),
             instance,
             report,
             record: &NO_PROJECT,

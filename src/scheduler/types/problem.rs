@@ -40,6 +40,8 @@ pub enum Problem {
     Misplaced { project: String, container: String, why: Sentence },
     /// A container waits for its host.
     HostDown { project: String, container: String, host: String },
+    /// A container waits for a host whose agent answers, and whose Engine doesn't.
+    EngineDown { project: String, container: String, host: String, why: String },
     /// A container waits for its host, only because the volume of a plugin lacks `x-shared`.
     PluginHostDown { project: String, container: String, host: String, volume: String },
     /// A host could start a container, and doesn't.
@@ -157,7 +159,10 @@ impl Problem {
         let container = placed.name.to_owned();
         let host = placed.host.to_owned();
         match fault {
-            Fault::HostDown { .. } => Self::HostDown { project, container, host },
+            Fault::HostDown { .. } => match placed.host_problem {
+                Some(why) => Self::EngineDown { project, container, host, why: why.to_owned() },
+                None => Self::HostDown { project, container, host },
+            },
             Fault::HeldBack(hold) => {
                 Self::HeldBack { project, container, host, hold: hold.clone() }
             }
@@ -177,6 +182,7 @@ impl Problem {
             | Self::Unplaced { project, .. }
             | Self::Misplaced { project, .. }
             | Self::HostDown { project, .. }
+            | Self::EngineDown { project, .. }
             | Self::PluginHostDown { project, .. }
             | Self::HeldBack { project, .. }
             | Self::Paused { project, .. }
@@ -229,6 +235,7 @@ impl Problem {
     pub fn failing_container(&self) -> Option<&str> {
         match self {
             Self::HostDown { container, .. }
+            | Self::EngineDown { container, .. }
             | Self::PluginHostDown { container, .. }
             | Self::HeldBack { container, .. }
             | Self::Container { container, .. } => Some(container),
@@ -282,6 +289,10 @@ impl fmt::Display for Problem {
             Self::HostDown { container, host, .. } => {
                 write!(f, "{container} waits for its host {host}")
             }
+            Self::EngineDown { container, host, why, .. } => write!(
+                f,
+                "{container} waits for its host {host}, which can't run containers: {why}; see the agent's log there"
+            ),
             Self::HeldBack { container, host, hold, .. } => {
                 write!(f, "{container} on {host} {hold}")
             }

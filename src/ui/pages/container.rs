@@ -26,7 +26,8 @@ pub(super) fn trouble(container: &Placed<'_>) -> Option<Notice> {
     let Placed { name, host, report, .. } = *container;
     let text = match container.diagnosis().fault? {
         Fault::HostDown { is_missed: true } => {
-            format!("{name} waits for its host {host}, which is down")
+            let why = container.host_problem.map_or_default(|why| format!(": {why}"));
+            format!("{name} waits for its host {host}, which is down{why}")
         }
         Fault::HeldBack(hold) => format!("{name} on {host} {hold}"),
         Fault::Trouble(trouble) => {

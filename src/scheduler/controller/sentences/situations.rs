@@ -52,14 +52,16 @@ impl Situation {
     }
 
     pub(super) fn state(&self) -> State {
+        let problem = (self.host == "hanging")
+            .then_some("the Docker Engine doesn't answer: it takes too long");
         let mut records = vec![
             (keys::PROJECT, "p", self.project.clone()),
             (keys::PROGRESS, "p", self.progress.clone()),
             (keys::ASSIGN, "h1/p", json!({"instances": {"p-web-1": self.instance}})),
             (keys::STATUS, "h1/p", json!({"reports": {"p-web-1": self.report}})),
-            (keys::HOST, "h1", json!({"is_away": self.host == "away"})),
+            (keys::HOST, "h1", json!({"is_away": self.host == "away", "problem": problem})),
         ];
-        if self.host == "up" {
+        if matches!(self.host, "up" | "hanging") {
             records.push((keys::LIVE, "h1", json!({})));
         }
 
@@ -165,11 +167,20 @@ fn of_hosts() -> Vec<Situation> {
         [Hold::LeaseEnding, Hold::StrayContainer("p-web-2".to_owned()), Hold::Call(Call::Create)];
     let waiting = json!({"waiting": {"web": "db to be healthy"}});
 
-    let mut all = Vec::new();
+    let stopped = Situation::new("stopped, Engine hangs")
+        .with_instance(&json!({"wanted": "stop"}))
+        .with_report(&json!({"order": 7}));
+    let mut all = Vec::from(
+        [Situation::new("Engine hangs"), stopped]
+            .map(|situation| Situation { host: "hanging", ..situation }),
+    );
     for hold in holds {
         let name = format!("{hold:?}");
         let report = json!({"hold": hold.to_string(), "hold_details": {"kind": hold}});
         all.push(Situation::new(&name).with_report(&report));
+        let prepared = Situation::new(&format!("{name}, waiting to run"))
+            .with_instance(&json!({"wanted": "prepare"}));
+        all.push(prepared.with_report(&report).with_progress(&waiting));
         all.push(
             Situation::new(&format!("{name}, waiting"))
                 .with_report(&report)

@@ -102,8 +102,11 @@ impl<R: Runtime> Reconciler<R> {
                     // Most hosts that never had an Engine never get one.
                     self.wake_at =
                         time::now() + if host.is_some() { ENGINE_PAUSE } else { ENGINE_PAUSE * 4 };
-                    if let Some(host) = &mut host {
-                        host.problem.get_or_insert_with(|| error.to_string());
+                    if let Some(host) = &mut host
+                        && host.problem.is_none()
+                    {
+                        tracing::warn!(%error, "this host can't run containers, and counts as down");
+                        host.problem = Some(error.to_string());
                     }
                     Observed { host, statuses: self.with_new_content(&projects), is_busy: false }
                 }

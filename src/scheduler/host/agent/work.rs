@@ -629,9 +629,17 @@ impl Memory {
 
     fn note_failure(&mut self, key: &Key, error: RuntimeError) {
         self.failures = self.failures.saturating_add(1);
-        if self.failures == FAILURES_TO_REPORT {
-            let error = fleet_types::redact::cause(&error.to_string());
-            tracing::warn!(key.project, key.name, error, "the Docker Engine keeps refusing");
+        let cause = fleet_types::redact::cause(&error.to_string());
+        if matches!(error, RuntimeError::Hook(_) | RuntimeError::PreStart(_)) {
+            // A hook is not repeated, so this is its only failure.
+            tracing::warn!(key.project, key.name, error = cause, "a hook has failed");
+        } else if self.failures == FAILURES_TO_REPORT {
+            tracing::warn!(
+                key.project,
+                key.name,
+                error = cause,
+                "the Docker Engine keeps refusing"
+            );
         }
         (self.error, self.retry_at) = (Some(error), Some(time::now() + pause(self.failures)));
     }

@@ -389,7 +389,11 @@ fn of_missing_host(
     }
     let obstacle = match seen.progress.stuck.get(name) {
         Some(why) => Obstacle::Stuck { name: name.into(), why: why.sentence.clone() },
-        None => Obstacle::HostDown { container: name.into(), host: host.into() },
+        None => Obstacle::HostDown {
+            container: name.into(),
+            host: host.into(),
+            why: container.host_problem.map(str::to_owned),
+        },
     };
     Some((obstacle, Patience::Host))
 }

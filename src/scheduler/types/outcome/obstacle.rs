@@ -21,8 +21,13 @@ pub enum Obstacle {
     ControllerError { error: String },
     /// A host has failed at something that concerns no single container.
     HostError { host: String, error: String },
-    /// A container waits for its host.
-    HostDown { container: String, host: String },
+    /// A container waits for its host. If the agent there answers, it says why.
+    HostDown {
+        container: String,
+        host: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        why: Option<String>,
+    },
     /// A container that should be healthy is stopped or paused.
     Halted { container: String, host: String },
     /// A container can't start, or doesn't work.
@@ -113,7 +118,12 @@ impl fmt::Display for Obstacle {
             }
             Self::ControllerError { error } => f.write_str(error),
             Self::HostError { host, error } => write!(f, "{host}: {error}"),
-            Self::HostDown { container, host } => write!(f, "{container}: {host} is down"),
+            Self::HostDown { container, host, why: None } => {
+                write!(f, "{container}: {host} is down")
+            }
+            Self::HostDown { container, host, why: Some(why) } => {
+                write!(f, "{container}: {host} is down: {why}")
+            }
             Self::Halted { container, host } => {
                 write!(f, "{container} on {host} is stopped or paused")
             }

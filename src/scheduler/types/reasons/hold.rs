@@ -97,7 +97,7 @@ pub enum Call {
     PreStart,
     #[error("waits until the Docker Engine has started it")]
     Start,
-    #[error("waits until it has started, and its post_start has ended")]
+    #[error("waits until its start and its post_start have ended")]
     PostStart,
     #[error(
         "waits until the running container has stopped, which may take its pre_stop and its stop_grace_period"
