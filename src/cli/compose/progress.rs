@@ -343,3 +343,28 @@ impl Board {
         self.show(&BTreeMap::new(), console)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::reasons::{Hold, Reason};
+
+    use super::*;
+
+    #[test]
+    fn the_line_of_a_service_says_what_a_replica_waits_for_on_its_host() {
+        let mut replica = ContainerView {
+            name: "p-web-1".into(),
+            host: "h1".into(),
+            is_host_up: true,
+            ..ContainerView::default()
+        };
+        replica.instance.wanted = Wanted::Run;
+        replica.instance.order = 1;
+        let view = ProjectView::default();
+        assert_eq!(line(&view, "web", &[&replica]), "starting on h1");
+
+        replica.report.hold = Some(Reason::of(Hold::Image));
+        let expected = "starting on h1; p-web-1 waits until this host has pulled its image";
+        assert_eq!(line(&view, "web", &[&replica]), expected);
+    }
+}

@@ -24,6 +24,9 @@ const MOMENT: Duration = Duration::from_millis(250);
 const SLOW: Duration = Duration::from_secs(10);
 const HOUR: Duration = Duration::from_hours(1);
 
+/// The id of a template for which the store never answers.
+const UNANSWERED: &str = "unanswered";
+
 /// A store whose only record is a template. Without one, it never answers.
 struct Store(Option<Template>);
 
@@ -32,6 +35,10 @@ impl Backend for Store {
         let (Request::Read(Query::Kv(key), _), Some(template)) = (request, &self.0) else {
             return Box::pin(pending());
         };
+        if key.ends_with(UNANSWERED) {
+            return Box::pin(pending());
+        }
+
         let index = Index(1);
         let value = Raw::of(template).0;
         let entry = KvEntry {
@@ -70,6 +77,9 @@ struct Scene {
     engine: Engine,
     template: Option<Template>,
     instance: Instance,
+    /// A second container of the project.
+    other: Option<Instance>,
+    takes_over: bool,
     lease: Duration,
 }
 
@@ -84,6 +94,8 @@ impl Scene {
                 incarnation: "new".into(),
                 ..Instance::default()
             },
+            other: None,
+            takes_over: false,
             lease: HOUR,
         }
     }
@@ -111,8 +123,10 @@ impl Scene {
 
     /// Runs the reconciler for two minutes. Returns the holds that it has reported, and its last report.
     async fn run(self) -> (Vec<Hold>, Report) {
-        let instances = [("db".to_owned(), self.instance)].into();
-        let assignment = Assignment { instances, ..Assignment::default() };
+        let other = self.other.map(|other| ("web".to_owned(), other));
+        let instances = [("db".to_owned(), self.instance)].into_iter().chain(other).collect();
+        let assignment =
+            Assignment { instances, takes_over: self.takes_over, ..Assignment::default() };
         let assignments = Some(Arc::new([("p".to_owned(), Some(Arc::new(assignment)))].into()));
         let singletons_until = time::now() + self.lease;
         let desired =
@@ -211,4 +225,15 @@ async fn a_new_container_that_starts_first_says_that_it_is_checked() {
     scene.instance.rollout.predecessor = Some("old".to_owned());
     scene.instance.rollout.check = Some(RolloutCheck { id: 1, ..RolloutCheck::default() });
     assert_eq!(scene.run().await.0, [Hold::RolloutCheck, Hold::Call(Call::Stop)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_take_over_is_named() {
+    // The simulated Engine takes over at once, so another container has to hold that up.
+    let mut scene = Scene { takes_over: true, ..Scene::new(SLOW) };
+    scene.engine.pull(scene.template.as_ref().unwrap(), None).await.unwrap();
+    let mut other = scene.instance.clone();
+    other.spec.template = UNANSWERED.to_owned();
+    scene.other = Some(other);
+    assert_eq!(scene.run().await.0, [Hold::TakeOver]);
 }
