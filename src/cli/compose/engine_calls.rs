@@ -8,10 +8,11 @@ use cli_base::console::Console;
 use deploy::Fleet;
 use engines::Engines as _;
 use fleet_types::api::{ContainerView, ProjectView};
+use fleet_types::{Phase, Report, labels};
 use futures::{Stream, StreamExt as _};
 use tokio::time::timeout;
 
-use super::containers::{Selection, engine_error, host_is_down, is_in_files};
+use super::containers::{Selection, engine_error, host_is_down, is_in_files, is_missing};
 use super::invocation::Invocation;
 
 /// How many containers are called at the same time.
@@ -65,6 +66,33 @@ impl Named {
         let mut all = self.existing();
         all.retain(|container| container.report.phase.is_alive());
         all
+    }
+
+    /// The old containers that still run beside their replacements. A report has only the new one, and the old one keeps the
+    /// name until it is removed.
+    pub(super) async fn predecessors(&self) -> Result<Vec<ContainerView>> {
+        let mut found = Vec::new();
+        for container in self.existing() {
+            let Some(incarnation) = &container.instance.rollout.predecessor else { continue };
+            if !container.is_host_up {
+                continue;
+            }
+
+            let engine = self.fleet.connect(&container.host).await.map_err(engine_error)?;
+            let inspected = match engine.inspect_container(&container.name, None).await {
+                Err(error) if is_missing(&error) => continue,
+                inspected => inspected.map_err(engine_error)?,
+            };
+            let all_labels = inspected.config.and_then(|config| config.labels).unwrap_or_default();
+            let is_old = all_labels.get(labels::INCARNATION) == Some(incarnation);
+            let is_running = inspected.state.is_some_and(|state| state.running == Some(true));
+            let id = inspected.id.unwrap_or_default();
+            if is_old && is_running && id != container.report.id {
+                let report = Report { id, phase: Phase::Running, ..Report::default() };
+                found.push(ContainerView { report, ..container.clone() });
+            }
+        }
+        Ok(found)
     }
 
     /// Makes one call for each container, with its Engine and its id. The results come as the calls end.

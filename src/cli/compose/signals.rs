@@ -68,7 +68,9 @@ impl Kill {
         if self.remove_orphans && self.services.is_empty() {
             named.selection.services.clear();
         }
+        let predecessors = Box::pin(named.predecessors()).await?;
         let mut containers = named.alive();
+        containers.extend(&predecessors);
         if containers.is_empty() {
             return invocation.remark("No container to kill", console).map(|()| DONE);
         }

@@ -312,6 +312,15 @@ services:
          compose kill; wait; compose ps -a --format '{{.Service}} {{.State}}'",
     );
     assert_eq!(killed.stdout, "plain exited\nsingle exited", "{killed:?}");
+
+    // In an update that starts first, the hook hangs in the old container, and the report has only the new one.
+    let running = "docker ps -q --filter label=com.docker.compose.project=killed";
+    project.shell(&format!(
+        "compose up -d plain; docker exec killed-plain-1 rm -f /hook; sed -i 's/hanging]}}$/hanging], hostname: new}}/' compose.yaml
+         compose up -d plain >out 2>&1 & soon docker exec killed-plain-1 test -e /hook
+         [ $({running} | wc -l) = 2 ]; compose kill; wait"
+    ));
+    assert_eq!(host.run(running).stdout, "");
     project.shell("compose down");
 }
 
