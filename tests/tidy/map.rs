@@ -15,14 +15,16 @@ fn the_index_is_short_and_leads_to_those_of_the_folders() {
     assert!(rows <= ROWS_MAX, "the index has {rows} rows");
 
     for page in folder_pages() {
-        let link = format!("({})", page.strip_prefix(root().join("src")).unwrap().display());
-        assert!(index.contains(&link), "the index has no link {link}");
+        let path = format!("`{}`", page.strip_prefix(root()).unwrap().display());
+        assert!(index.contains(&path), "the index doesn't name {path}");
     }
 }
 
 #[test]
 fn each_source_file_in_the_map_exists() {
-    let files = [rust_files(&root().join("src")), rust_files(&root().join("tests"))].concat();
+    let files =
+        [rust_files(&root().join("src")), rust_files(&root().join("tests")), folder_pages()]
+            .concat();
     let mut missing = Vec::new();
     for page in folder_pages().into_iter().chain([root().join("src/ARCHITECTURE.md")]) {
         let text = std::fs::read_to_string(&page).unwrap();
