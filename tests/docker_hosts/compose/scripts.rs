@@ -314,13 +314,17 @@ services:
     assert_eq!(killed.stdout, "plain exited\nsingle exited", "{killed:?}");
 
     // In an update that starts first, the hook hangs in the old container, and the report has only the new one.
-    let running = "docker ps -q --filter label=com.docker.compose.project=killed";
+    // The death of the new one may roll the update back, so the second `kill` is for the container that this starts.
+    let running = "docker ps -q --no-trunc --filter label=com.docker.compose.project=killed";
+    project.shell("compose up -d plain; docker exec killed-plain-1 rm -f /hook");
+    let old = host.run(running).stdout;
     project.shell(&format!(
-        "compose up -d plain; docker exec killed-plain-1 rm -f /hook; sed -i 's/hanging]}}$/hanging], hostname: new}}/' compose.yaml
+        "sed -i 's/hanging]}}$/hanging], hostname: new}}/' compose.yaml
          compose up -d plain >out 2>&1 & soon docker exec killed-plain-1 test -e /hook
          [ $({running} | wc -l) = 2 ]; compose kill; wait"
     ));
-    assert_eq!(host.run(running).stdout, "");
+    assert!(!host.run(running).contains(&old), "{old}");
+    project.shell("compose kill");
     project.shell("compose down");
 }
 
