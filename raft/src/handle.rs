@@ -526,6 +526,8 @@ impl Raft {
         }
         tasks.stop_tasks().await;
         self.inner.scrubber.join().await;
+        // A task that has just ended may have left its write of the history to a thread. This waits for it, or does it instead.
+        self.inner.healer.history.update(|_| ()).await;
         snapshots.close().await;
         wal.stop().await;
         machine.stop().await;
