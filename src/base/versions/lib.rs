@@ -27,7 +27,7 @@ const FEATURE_OF_VERSION: [Feature; SERVER_VERSION as usize] = [
 /// used only when all that must understand it have the version that it names. For a new command, query, field or
 /// key of Compose files, add a variant here. Raise [`SERVER_VERSION`] once for each release that has new ones.
 ///
-/// | who must have it | who asks | how |
+/// | needed by | checked by | how |
 /// |---|---|---|
 /// | all servers, for a command | the leader, before it proposes | name it in `Command::needs` |
 /// | all servers, for a field of a stored record | the same | mark the field, as `model::growth` explains |

@@ -4,6 +4,8 @@
 //! code decides by. A [`Reason`] holds both, and `stored` writes them side by side. A type that a later release has added is
 //! read as missing, and its sentence is still shown. So a new reason needs no `Feature` gate and no migration.
 //!
+//! The diagnosis decides by the type of a [`Hold`]. The other types are stored for later readers, and only their sentences are shown.
+//!
 //! # Add a reason to wait
 //!
 //! The paths are below `src/scheduler`. `tests.rs` in this folder gets one line for each new variant.
