@@ -3,7 +3,7 @@
 //! This is a crate of its own, so that code without I/O, such as the planner, can name a feature.
 
 /// The version of this program, as a server and as the agent of a host.
-pub const SERVER_VERSION: u32 = 12;
+pub const SERVER_VERSION: u32 = 13;
 
 /// One feature of each version, from version 1 on. It stands for its version where only the number is known.
 const FEATURE_OF_VERSION: [Feature; SERVER_VERSION as usize] = [
@@ -19,6 +19,7 @@ const FEATURE_OF_VERSION: [Feature; SERVER_VERSION as usize] = [
     Feature::SlowServers,
     Feature::Healing,
     Feature::Standby,
+    Feature::SafeDefaults,
 ];
 
 /// Something that the first release can't read or do.
@@ -97,6 +98,8 @@ pub enum Feature {
     DnsOwners,
     /// The question for the versions that a server has seen at the other servers.
     LastVersions,
+    /// The record of volumes that have had data, the guards of `up`, and the closed port for local users.
+    SafeDefaults,
 }
 
 impl Feature {
@@ -130,6 +133,7 @@ impl Feature {
             | Self::WaysOut
             | Self::DnsOwners
             | Self::LastVersions => 12,
+            Self::SafeDefaults => 13,
         }
     }
 
