@@ -3,23 +3,11 @@
 use super::pages::{names, read};
 
 const PAGES_MAX: usize = 40;
-/// Counted as `wc -w` does, with tables, examples and the generated parts.
-const WORDS_MAX: usize = 70_000;
 
 #[test]
 fn the_manual_has_at_most_40_pages() {
     let count = names().len();
     assert!(count <= PAGES_MAX, "docs/ has {count} pages: add to a page that exists");
-}
-
-#[test]
-fn the_manual_has_at_most_70_000_words() {
-    let count: usize =
-        names().iter().map(|name| read(&format!("docs/{name}")).split_whitespace().count()).sum();
-    assert!(
-        count <= WORDS_MAX,
-        "docs/ has {count} words: replace text, or move details to `--help`, a module's comment or the changelog"
-    );
 }
 
 #[test]

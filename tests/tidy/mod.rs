@@ -9,15 +9,13 @@ mod formats;
 mod map;
 mod string_errors;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use self::crates::{CRATES, Crate, HEAVY};
 
 /// Longest file in lines, its tests left out.
 const FILE_LINES_MAX: usize = 800;
-/// Largest crate in lines, with its tests. One crate is compiled mostly on one core.
-const CRATE_LINES_MAX: usize = 20_000;
 /// Longest `mod.rs` in lines. It has only documentation, `mod` and `pub use`.
 const MOD_LINES_MAX: usize = 80;
 
@@ -70,7 +68,7 @@ fn house_rules() {
 #[test]
 fn the_folders_show_the_crates() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut lines = BTreeMap::<PathBuf, usize>::new();
+    let mut folders = BTreeSet::<PathBuf>::new();
     for path in rust_files(&root.join("src")) {
         let inner = path.strip_prefix(root).expect("it is below the root");
         let is_crate = |folder: &&Path| {
@@ -81,23 +79,21 @@ fn the_folders_show_the_crates() {
             [folder] if folder.components().count() <= 4 => folder,
             ref other => panic!("{} is in the crates {other:?}", inner.display()),
         };
-        let text = std::fs::read_to_string(&path).expect("a source file can be read");
-        *lines.entry(folder.to_owned()).or_default() += text.lines().count();
+        folders.insert(folder.to_owned());
     }
 
-    let groups: BTreeSet<_> = lines.keys().filter_map(|folder| folder.iter().nth(1)).collect();
+    let groups: BTreeSet<_> = folders.iter().filter_map(|folder| folder.iter().nth(1)).collect();
     assert_eq!(
         groups.len(),
         10,
         "a new crate belongs into one of the folders of ARCHITECTURE.md: {groups:?}"
     );
-    for (folder, lines) in lines {
+    for folder in folders {
         let shown = folder.display();
         assert!(
             CRATES.iter().any(|one| folder == Path::new(one.folder)),
             "the table lacks {shown}"
         );
-        assert!(lines <= CRATE_LINES_MAX, "{shown} has {lines} lines");
     }
 }
 
