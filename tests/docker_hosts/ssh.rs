@@ -24,7 +24,7 @@ fn a_laptop_administers_a_cluster_over_ssh() {
     set_up_ssh(server, laptop, &hosts.folder().join("key").display().to_string());
     let config = format!("-config-dir={}", server.file("config").display());
     server.run(&format!(
-        r#"mkdir {0}; echo 'data_dir = "{1}"' >{0}/own.hcl; portolan cluster create -no-start {config} -bind={2}"#,
+        r#"mkdir {0}; echo 'data_dir = "{1}"' >{0}/own.hcl; portolan cluster create -traffic=false -no-start {config} -bind={2}"#,
         server.file("config").display(),
         server.file("agent").display(),
         server.address()

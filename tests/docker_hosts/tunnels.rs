@@ -19,7 +19,7 @@ const LARGE_BYTES: usize = 100 << 20;
 fn each_server_leads_to_the_engine_of_each_host() {
     let Some(hosts) = Hosts::boot([Engine::V28, Engine::V26, Engine::V28]) else { return };
     let [h1, h2, h3] = hosts.all();
-    start(h1, "create", "");
+    start(h1, "create -traffic=false", "");
     let token = format!("portolan cluster token -config-dir={}", h1.file("config").display());
     let line = format!("{token} -http-addr=unix://{}", h1.file("admin.sock").display());
     let line = h1.wait_for_text(&line, "cluster join", seconds(30)).stdout;

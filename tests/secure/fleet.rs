@@ -51,8 +51,12 @@ impl Member {
             format!("-config-dir={}", config.path().display()),
             format!("-bind={}", agent.address()),
         ];
-        let line =
+        let mut line =
             [&["cluster", words[0], "-no-start", &flags[0], &flags[1]], &words[1..]].concat();
+        // The kernel may lack WireGuard. A restored cluster has the setting of its backup.
+        if words[0] == "create" && !words.contains(&"-restore") {
+            line.push("-traffic=false");
+        }
         let (code, text) = command(&line, &[]).await;
         assert_eq!(code, 0, "{text}");
         Self { agent: agent.with_file(&config.path().join("cluster.hcl")), config }
