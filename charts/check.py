@@ -118,6 +118,16 @@ def port_errors(manifests: list[Json]) -> Iterator[str]:
             yield f"ports.{name} listens only on loopback"
 
 
+def policy_errors(manifests: list[Json]) -> Iterator[str]:
+    """Finds ports at which the network policy keeps the servers and agents from reaching each other."""
+    policy = next(manifest for manifest in manifests if manifest["kind"] == "NetworkPolicy")
+    admitted = {(port["port"], port.get("protocol")) for port in policy["spec"]["ingress"][0]["ports"]}
+    pods = [manifest["spec"]["template"] for manifest in manifests if manifest["kind"] in ("StatefulSet", "DaemonSet")]
+    for port in [port for pod in pods for port in pod["spec"]["containers"][0]["ports"]]:
+        if (port["name"], port.get("protocol")) not in admitted:
+            yield f"the network policy keeps the pods from each other's port {port['name']}"
+
+
 def is_used(volume: Json, manifests: list[Json]) -> bool:
     """Whether pods need the secret of this volume."""
     configs = [manifest["data"] for manifest in manifests if manifest["kind"] == "ConfigMap"]
@@ -180,7 +190,7 @@ def main(folder: str, program: str | None = None) -> None:
             found = [note["error"] for note in helm.lint(CHART, values)["messages"] if note["severity"] > 1]
             manifests = render(chart, values)
             found += [*schema_errors(manifests), *reference_errors(manifests), *authority_errors(manifests)]
-            found += port_errors(manifests)
+            found += [*port_errors(manifests), *policy_errors(manifests)]
             if render(chart, values) != manifests:
                 found.append("rendering it again gives other manifests")
             found += config_errors(manifests, program) if program else []

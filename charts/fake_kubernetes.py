@@ -21,6 +21,7 @@ CHART = Path(__file__).parent / "portolan"
 KINDS = {
     "/api/v1": ["Secret", "Service", "ConfigMap", "Pod", "PersistentVolumeClaim", "ServiceAccount"],
     "/apis/apps/v1": ["StatefulSet", "DaemonSet"],
+    "/apis/networking.k8s.io/v1": ["NetworkPolicy"],
     "/apis/policy/v1": ["PodDisruptionBudget"],
     "/apis/rbac.authorization.k8s.io/v1": ["Role", "RoleBinding"],
 }

@@ -92,6 +92,32 @@ def expect_servers_to_provide(kubernetes: Kubernetes, values: Json, parts: list[
     expect(not kubernetes.generated_secrets(values), f"Helm generates {parts}")
 
 
+def admitted(objects: Objects, port: str) -> list[Json] | None:
+    """The peers besides the release's own pods that may connect to a port. `None` stands for everybody."""
+    policy = objects.get(("NetworkPolicy", "portolan"))
+    if not policy:
+        return None
+    rules = [rule for rule in policy["spec"]["ingress"][1:] if any(own["port"] == port for own in rule["ports"])]
+    return [peer for rule in rules for peer in rule["from"]] if all(rule.get("from") for rule in rules) else None
+
+
+def check_network_policy() -> None:
+    kubernetes = Kubernetes()
+    installed = kubernetes.apply({})
+    expect(admitted(installed, "http") == [{"podSelector": {}}], "other namespaces reach the keys")
+    expect("kube-dns" in json.dumps(admitted(installed, "dns-udp")), "CoreDNS can't forward questions")
+
+    clients = [{"podSelector": {"matchLabels": {"app": "shop"}}}]
+    limited = kubernetes.render({"networkPolicy": {"clients": clients}})
+    expect(admitted(limited, "http") == clients, "a list of clients admits others")
+    expect(admitted(kubernetes.render({"networkPolicy": {"enabled": False}}), "http") is None, "the policy stays")
+
+    # These are the defaults of 0.7.0, which `--reuse-values` keeps.
+    reused = kubernetes.render({"networkPolicy": {"enabled": False, "dnsClients": None}})
+    for port in ("http", "dns-udp"):
+        expect(admitted(reused, port) == admitted(installed, port), f"an upgraded release admits others to {port}")
+
+
 def check_secure_cluster() -> None:
     kubernetes = Kubernetes()
     with_key = kubernetes.render({"gossip": {"key": KEY}})
@@ -273,3 +299,4 @@ check_own_gossip_key()
 check_token()
 check_open_cluster()
 check_servers()
+check_network_policy()

@@ -136,11 +136,19 @@ service:
   type: ClusterIP
   annotations: {}
 
-# Whoever reaches the HTTP port may read and write all keys, services and sessions, also in a secure cluster.
+# Whoever reaches the HTTP port may read and write all keys, services and sessions, also in a secure cluster. So a
+# NetworkPolicy limits who reaches the pods.
 networkPolicy:
-  enabled: false
-  # Who may use HTTP, DNS and the ports in `config`, as a list of NetworkPolicyPeer. An empty list allows all.
+  enabled: true
+  # Who may use HTTP, DNS and the ports in `config`, as a list of NetworkPolicyPeer. An empty list allows the pods of the
+  # release's namespace. To keep these in a list of your own, add {podSelector: {}}.
   clients: []
+  # Who else may use DNS on port 8600, in the same form.
+  dnsClients:
+    - namespaceSelector:
+        matchLabels: { kubernetes.io/metadata.name: kube-system }
+      podSelector:
+        matchLabels: { k8s-app: kube-dns }
   # The servers of other datacenters that may connect to port 8302, in the same form. An empty list allows none.
   datacenters: []
 

@@ -26,5 +26,3 @@ agent:
 snapshots:
   enabled: true
   existingClaim: my-backups
-networkPolicy:
-  enabled: true

@@ -57,3 +57,18 @@
 {{- end -}}
 {{- toJson $options -}}
 {{- end -}}
+
+{{/*
+The values of `networkPolicy`, as JSON. `helm upgrade --reuse-values` keeps the defaults of an earlier chart, which had the
+policy off. Such values lack `dnsClients`, and get the present defaults for both.
+*/}}
+{{- define "portolan.networkPolicy" -}}
+{{- $policy := deepCopy .Values.networkPolicy -}}
+{{- if not (hasKey $policy "dnsClients") -}}
+  {{- $namespace := dict "matchLabels" (dict "kubernetes.io/metadata.name" "kube-system") -}}
+  {{- $coreDns := dict "namespaceSelector" $namespace "podSelector" (dict "matchLabels" (dict "k8s-app" "kube-dns")) -}}
+  {{- $_ := set $policy "dnsClients" (list $coreDns) -}}
+  {{- $_ := set $policy "enabled" true -}}
+{{- end -}}
+{{- toJson $policy -}}
+{{- end -}}

@@ -1,4 +1,5 @@
-{{- if .Values.networkPolicy.enabled -}}
+{{- $policy := include "portolan.networkPolicy" . | fromJson -}}
+{{- if $policy.enabled -}}
 {{- $pods := dict "app.kubernetes.io/name" (include "portolan.application" .) "app.kubernetes.io/instance" .Release.Name -}}
 {{- $ports := include "portolan.extraPorts" (dict "root" $ "role" "server") | fromJson -}}
 {{- if .Values.agent.enabled -}}
@@ -16,8 +17,19 @@ spec:
       {{- toYaml $pods | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Servers and agents among themselves.
-    - from:
+    # Servers and agents among themselves, and the pod of `helm test`. Kubernetes always admits the probes.
+    - ports:
+        - { port: http }
+        - { port: dns-tcp }
+        - { port: dns-udp, protocol: UDP }
+        - { port: server }
+        - { port: links }
+        - { port: gossip-tcp }
+        - { port: gossip-udp, protocol: UDP }
+        {{- range $name, $_ := $ports }}
+        - { port: {{ $name }} }
+        {{- end }}
+      from:
         - podSelector:
             matchLabels:
               {{- toYaml $pods | nindent 14 }}
@@ -28,11 +40,16 @@ spec:
         {{- range $name, $_ := $ports }}
         - { port: {{ $name }} }
         {{- end }}
-      {{- with .Values.networkPolicy.clients }}
+      from:
+        {{- $policy.clients | default (list (dict "podSelector" dict)) | toYaml | nindent 8 }}
+    {{- with $policy.dnsClients }}
+    - ports:
+        - { port: dns-tcp }
+        - { port: dns-udp, protocol: UDP }
       from:
         {{- toYaml . | nindent 8 }}
-      {{- end }}
-    {{- with .Values.networkPolicy.datacenters }}
+    {{- end }}
+    {{- with $policy.datacenters }}
     - ports:
         - { port: links }
       from:
