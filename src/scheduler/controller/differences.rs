@@ -192,6 +192,9 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
     hide("reservations".to_owned(), format!("{:?}", placement.reserved));
     let options = routes.iter().filter(|route| route.has_options()).map(|route| &route.options);
     hide("options of routes".to_owned(), format!("{:?}", options.collect::<Vec<_>>()));
+    for route in routes.iter().filter(|route| route.inherits_nothing) {
+        hide("options of routes".to_owned(), route.url());
+    }
     hide("ports".to_owned(), format!("{:?}", reach.ports));
     let template = blob(&service.template).and_then(|raw| Template::decode(&raw.0).ok());
     let Template { request, deliveries, primary, .. } = template.unwrap_or_default();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Raw;
 use fleet_types::ingress::{
     Addresses, Entry, ForwardAuth, KEY, ROUTES, Route, Settings, Tls, USERS, digest,
-    has_zone_for_challenge, wildcard_of, zone_of,
+    has_zone_for_challenge, inherit_protection, wildcard_of, zone_of,
 };
 use fleet_types::{State, keys};
 
@@ -17,6 +17,7 @@ use super::dns::tested_addresses;
 pub(crate) struct Claim {
     pub project: String,
     pub service: String,
+    /// In [`Site::claims`], it includes the protection that it inherits.
     pub route: Route,
 }
 
@@ -67,6 +68,15 @@ impl Site {
         own.max()
     }
 
+    /// The key in the store of the users with this id. They belong to the project of the shortest route that has them, because
+    /// the other routes may have inherited them.
+    fn users_key(&self, id: &str) -> Option<String> {
+        let with_users =
+            self.claims.iter().filter(|claim| claim.route.options.users.as_deref() == Some(id));
+        let Claim { project, .. } = with_users.min_by_key(|claim| claim.route.path.len())?;
+        Some(format!("{}{project}/{id}", keys::BLOB))
+    }
+
     /// A hash of the options of its routes, if they have any.
     pub(crate) fn options(&self) -> Option<String> {
         let routes =
@@ -108,6 +118,8 @@ pub(crate) fn sites(state: &State) -> Sites {
     let wildcards: BTreeMap<_, _> =
         wildcards.map(|(name, site)| (name.clone(), site.chosen.clone())).collect();
     for (name, site) in &mut sites {
+        inherit_protection(site.claims.iter_mut().map(|claim| &mut claim.route));
+
         let wildcard = wildcard_of(name);
         site.chosen.extend(wildcards.get(&wildcard).into_iter().flatten().cloned());
 
@@ -191,10 +203,9 @@ pub(crate) fn entries(
     let (mut records, mut entries) = (BTreeMap::new(), BTreeMap::<_, Entry>::new());
     for (name, site) in sites {
         let options = site.options();
-        for Claim { project, route, .. } in &site.claims {
+        for Claim { route, .. } in &site.claims {
             let tls = if route.tls == Tls::Off { Tls::Off } else { Tls::Acme };
-            let blob =
-                route.options.users.as_ref().map(|id| format!("{}{project}/{id}", keys::BLOB));
+            let blob = route.options.users.as_ref().and_then(|id| site.users_key(id));
             let mut route = Route { tls, ..route.clone() };
             // The id of a blob is the permission to read it, also after the host has lost the route.
             route.options.users = blob.as_ref().map(digest);

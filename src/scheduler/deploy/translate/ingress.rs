@@ -94,6 +94,8 @@ impl Draft<'_> {
         let tls = self.tls(&format!("{key}.tls"), &host, item.tls.clone())?;
         let (network, target) = self.target(key)?;
         let mut route = Route { host, path, network, target, port, tls, ..Route::default() };
+        route.inherits_nothing =
+            self.route_switch(&format!("{key}.inherit"), item.inherit.as_ref())? == Some(false);
         route.options = self.route_options(key, &item, &route)?;
         if !route.is_valid() {
             let why = format!("{} is no name for DNS; shorten it", route.target);

@@ -24,6 +24,7 @@ pub(super) struct Item {
     pub basic_auth: Option<Value>,
     #[serde(default, deserialize_with = "present")]
     pub allow: Option<Value>,
+    pub inherit: Option<Value>,
     pub sticky: Option<Value>,
     pub compress: Option<Value>,
     #[serde(default)]
@@ -118,7 +119,7 @@ impl Draft<'_> {
         }))
     }
 
-    fn route_switch(&self, key: &str, given: Option<&Value>) -> Result<Option<bool>> {
+    pub(super) fn route_switch(&self, key: &str, given: Option<&Value>) -> Result<Option<bool>> {
         match given.map(text).as_deref() {
             None => Ok(None),
             Some("true" | "on" | "yes") => Ok(Some(true)),

@@ -2,6 +2,7 @@
 
 mod default_image;
 mod entry_hosts;
+mod protection;
 
 use std::collections::BTreeMap;
 

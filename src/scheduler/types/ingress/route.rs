@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::options::RouteOptions;
+use super::protection::{lost_protections, with_inherited};
 use super::stored::{DEAD_END, StoredRoute};
 use super::zone::has_zone_for_challenge;
 use crate::records::Project;
@@ -38,6 +39,8 @@ pub struct Route {
     pub port: u16,
     /// Where the certificate comes from.
     pub tls: Tls,
+    /// Whether it goes without the protection of the routes with shorter paths (`inherit: false`).
+    pub inherits_nothing: bool,
     /// What else it does.
     pub options: RouteOptions,
 }
@@ -74,29 +77,6 @@ impl Route {
     /// Whether it has an option or a wildcard, which earlier releases don't know.
     pub fn has_options(&self) -> bool {
         self.options != RouteOptions::default() || self.host.starts_with('*')
-    }
-
-    /// The key that protects this route, if its requests are served without it by the routes that follow.
-    pub fn lost_protection<'a>(
-        &self,
-        next: impl Iterator<Item = &'a Self>,
-    ) -> Option<&'static str> {
-        let covering = next.filter(|route| self.is_covered_by(route));
-        let new = &covering.max_by_key(|route| route.path.len())?.options;
-
-        if self.options.users.is_some() && new.users.is_none() && new.new_users.is_none() {
-            Some("basic_auth")
-        } else if self.options.forward_auth.is_some() && new.forward_auth.is_none() {
-            Some("forward_auth")
-        } else {
-            (!self.options.allow.is_empty() && new.allow.is_empty()).then_some("allow")
-        }
-    }
-
-    /// Whether `route` has the same host, and this path or a parent of it.
-    fn is_covered_by(&self, route: &Self) -> bool {
-        let rest = self.path.strip_prefix(&route.path);
-        route.host == self.host && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// The port on which the copies have to listen. A redirect needs none.
@@ -198,8 +178,8 @@ impl crate::records::Service {
             .flat_map(|previous| &previous.routes);
         let mut earlier = earlier.filter(|old| old.is_valid() && old.needed_port().is_some());
         let old = earlier.find(|old| (&old.host, &old.path) == (&route.host, &route.path));
-        let (tls, options) = (route.tls.clone(), route.options.clone());
-        Route { tls, options, ..old.unwrap_or(route).clone() }
+        let Route { network, target, port, .. } = old.unwrap_or(route);
+        Route { network: network.clone(), target: target.clone(), port: *port, ..route.clone() }
     }
 }
 
@@ -207,8 +187,17 @@ impl crate::records::Service {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the sentences explain the variants and their fields")]
 pub enum ClaimError {
-    #[error("the options of all routes may have {ALL_OPTIONS_BYTES_MAX} bytes")]
+    #[error(
+        "the options of all routes may have {ALL_OPTIONS_BYTES_MAX} bytes, including inherited ones"
+    )]
     OptionsTooLarge,
+    #[error("{url} has too many options together with those that it inherits")]
+    InheritsTooMuch { url: String },
+    #[error(
+        "{url} of project {project} would lose the {key} that it inherits from this project; first \
+         give that route its own {key} or \"inherit: false\", or remove it"
+    )]
+    OpensOther { url: String, project: String, key: &'static str },
     #[error("{service} has an invalid x-ingress for {host:?}")]
     Invalid { service: String, host: String },
     #[error(
@@ -229,19 +218,14 @@ pub enum ClaimError {
 ///
 /// # Errors
 ///
-/// If a route is invalid or belongs to another service.
+/// If a route is invalid or belongs to another service, or if the route of another project would lose its protection.
 pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), ClaimError> {
     if state.projects.get(name).is_some_and(|old| old.routes().eq(project.routes())) {
         return Ok(());
     }
     let others = state.projects.iter().filter(|(other, _)| *other != name);
-    let all = others.clone().map(|(_, record)| record).chain([project]).flat_map(Project::routes);
-    if all.map(|(_, route)| route.options.bytes()).sum::<usize>() > ALL_OPTIONS_BYTES_MAX {
-        return Err(ClaimError::OptionsTooLarge);
-    }
-
     let mut owners = BTreeMap::new();
-    for (other, record) in others {
+    for (other, record) in others.clone() {
         let routes = record.routes();
         owners.extend(routes.map(|(of, route)| ((&route.host, &route.path), (other.as_str(), of))));
     }
@@ -267,5 +251,51 @@ pub fn check_claims(state: &State, name: &str, project: &Project) -> Result<(), 
             return Err(ClaimError::TooMany);
         }
     }
+
+    let before = with_inherited(all_routes(state.projects.values()));
+    let after = with_inherited(all_routes(others.map(|(_, record)| record).chain([project])));
+    check_sizes(&before, &after)?;
+    check_heirs(state, name, project)
+}
+
+/// Checks that the routes of other projects keep the protection that they inherit, when the project `name` changes or ends.
+/// Nobody would notice the loss, because the files of these projects stay the same.
+///
+/// # Errors
+///
+/// For the first route that would lose it.
+pub fn check_heirs(state: &State, name: &str, project: &Project) -> Result<(), ClaimError> {
+    let others = state.projects.iter().filter(|(other, _)| *other != name);
+    let before = all_routes(state.projects.values());
+    let after = all_routes(others.clone().map(|(_, record)| record).chain([project]));
+
+    for (lost, key) in lost_protections(before, after) {
+        let url = lost.url();
+        for (owner, record) in others.clone() {
+            if record.routes().any(|(_, route)| route.url() == url) {
+                return Err(ClaimError::OpensOther { url, project: owner.clone(), key });
+            }
+        }
+    }
     Ok(())
+}
+
+fn all_routes<'a>(projects: impl Iterator<Item = &'a Project>) -> impl Iterator<Item = &'a Route> {
+    projects.flat_map(Project::routes).map(|(_, route)| route)
+}
+
+/// Earlier releases didn't count inherited options, so only what a command adds is refused.
+fn check_sizes(before: &[Route], after: &[Route]) -> Result<(), ClaimError> {
+    if options_bytes(after) > ALL_OPTIONS_BYTES_MAX.max(options_bytes(before)) {
+        return Err(ClaimError::OptionsTooLarge);
+    }
+
+    match after.iter().find(|route| !route.is_valid() && !before.contains(route)) {
+        Some(route) => Err(ClaimError::InheritsTooMuch { url: route.url() }),
+        None => Ok(()),
+    }
+}
+
+fn options_bytes(routes: &[Route]) -> usize {
+    routes.iter().map(|route| route.options.bytes()).sum()
 }

@@ -21,6 +21,9 @@ pub(super) struct StoredRoute {
     target: String,
     port: u16,
     tls: Tls,
+    /// This is not among the options, so that an earlier release can read the route. It lets no route inherit anyway.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    inherits_nothing: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     extended: Option<Extended>,
 }
@@ -34,21 +37,22 @@ struct Extended {
 impl From<Route> for StoredRoute {
     fn from(route: Route) -> Self {
         let has_options = route.has_options();
-        let Route { host, path, network, target, port, tls, options } = route;
+        let Route { host, path, network, target, port, tls, inherits_nothing, options } = route;
         let (target, extended) = if has_options {
             (DEAD_END.to_owned(), Some(Extended { target, options }))
         } else {
             (target, None)
         };
-        Self { host, path, network, target, port, tls, extended }
+        Self { host, path, network, target, port, tls, inherits_nothing, extended }
     }
 }
 
 impl From<StoredRoute> for Route {
     fn from(stored: StoredRoute) -> Self {
-        let StoredRoute { host, path, network, target, port, tls, extended } = stored;
+        let StoredRoute { host, path, network, target, port, tls, inherits_nothing, extended } =
+            stored;
         let Extended { target, options } =
             extended.unwrap_or(Extended { target, options: RouteOptions::default() });
-        Self { host, path, network, target, port, tls, options }
+        Self { host, path, network, target, port, tls, inherits_nothing, options }
     }
 }

@@ -54,6 +54,7 @@ fn what_is_no_plain_name_or_path_is_refused_with_its_line() {
         ("{host: a.b, basic_auth: null}", "an entry in secrets"),
         ("{host: a.b, basic_auth: 'a:b'}", "an entry in secrets"),
         ("{host: a.b, sticky: maybe}", "true or false"),
+        ("{host: a.b, inherit: never}", "true or false"),
         ("{host: a.b, redirect: A.b/c}", "leads back"),
         ("{host: a.b, redirect: '{env.HOME}'}", "redirect takes"),
         ("{host: a.b, redirect: 'c.d/?e'}", "redirect takes"),
@@ -102,6 +103,15 @@ fn what_is_no_plain_name_or_path_is_refused_with_its_line() {
         let error = folder.translate(&format!("x-ingress: {value}"), "", &at_home()).unwrap_err();
         let error = error.to_string();
         assert!(error.contains(text) && error.contains("compose.yaml:3"), "{value}: {error}");
+    }
+}
+
+#[test]
+fn a_route_inherits_unless_it_declines() {
+    for (key, expected) in [("", false), (", inherit: true", false), (", inherit: false", true)] {
+        let keys = format!("x-ingress: {{host: a.b, path: /x{key}}}");
+        let deployment = Folder::new().translate(&keys, "", &at_home()).unwrap().deployment;
+        assert_eq!(deployment.services["a"].service.routes[0].inherits_nothing, expected, "{key}");
     }
 }
 
