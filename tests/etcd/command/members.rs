@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::process::{LIMIT, Member, initial_cluster};
 use crate::etcd::harness::{Endpoint, Etcdctl, Release, three_servers};
-use crate::harness::{Http, until};
+use crate::harness::{Http, command, until};
 
 const JOIN: &str = "--initial-cluster-state=existing";
 
@@ -100,6 +100,31 @@ async fn a_member_that_has_lost_its_disk_does_not_vote() {
     b.start(&[&all]).logs("starting etcd server").await;
     a.start(&[]);
     b.fails_with("has already been bootstrapped").await;
+}
+
+#[tokio::test]
+async fn an_emptied_founder_stops_when_its_cluster_calls_and_keeps_its_new_writes() {
+    let Some(real) = Release::v3_5() else { return };
+    let [mut a, mut b] = std::array::from_fn(|_| Member::new());
+    let at_a = real.etcdctl(a.endpoint());
+    a.start(&[]).is_ready().await;
+    at_a.ok(&["member", "add", "b", "--learner", "--peer-urls", &b.peer_url]).await;
+    let both = initial_cluster(&[&a, &b]);
+    b.start(&[&both, JOIN]).is_ready().await;
+    b.stop(Signal::TERM).await;
+    a.stop(Signal::KILL).await;
+    std::fs::remove_dir_all(a.path("data")).unwrap();
+    a.start(&[]).is_ready().await;
+    at_a.ok(&["put", "key", "meanwhile"]).await;
+
+    b.start(&[]);
+    a.fails_with("its earlier cluster still runs").await;
+    b.stop(Signal::TERM).await;
+    a.start(&[]).fails_with("its earlier cluster still runs").await;
+
+    let [folder, file] = ["data", "backup"].map(|name| a.path(name).display().to_string());
+    let (code, output) = command(&["etcd", "snapshot", &folder, &file], &[]).await;
+    assert!(code == 0 && output.contains("revision 2"), "{output}");
 }
 
 #[tokio::test]

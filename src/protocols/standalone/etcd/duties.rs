@@ -7,15 +7,17 @@ use base::model::{
     Consistency, Index, MemberList, Query, ReadOptions, SERVER_VERSION, SpaceRefusal, SpaceRow,
 };
 use base::time;
-use etcd_api::{Cluster as _, Roster, Url};
+use etcd_api::{Cluster as _, Member, Roster, Url};
 use etcd_proto::Error;
 use etcd_v3::Keyspace;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::FutureExt as _;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{ROSTER_KEY, RosterCluster, failure};
+use super::emptied::emptied_folder;
 use super::error::MemberError;
 use super::folder::{Folder, MemberFile};
 use super::local::{versions, wanted_servers};
@@ -46,11 +48,18 @@ impl RosterCluster {
         }
     }
 
-    /// Adopts the rosters of all members that answer.
+    /// Adopts the rosters of all members that answer, and notifies those that are emptied.
     pub(super) async fn ask_peers(&self, client: &PeerClient) {
-        let mut answers = client.rosters_of_others(&self.local.roster(), self.local.id);
-        while let Some(seen) = answers.next().await {
-            self.local.adopt(seen);
+        let others = self.local.roster().list().into_iter();
+        let others = others.filter(|member| member.id != self.local.id);
+        join_all(others.map(|member| self.ask_peer(member, client))).await;
+    }
+
+    async fn ask_peer(&self, member: Member, client: &PeerClient) {
+        let Some(seen) = client.roster_of(member.clone()).await else { return };
+        match emptied_folder(member.id, self.local.id, &self.local.roster(), &seen) {
+            Some(disk) => client.notify_emptied(&member, disk).await,
+            None => self.local.adopt(seen),
         }
     }
 
@@ -89,6 +98,7 @@ impl RosterCluster {
             let before = file.clone();
             file.roster = Roster::clone(&roster);
             file.is_replaced = self.local.is_replaced();
+            file.is_emptied = self.local.is_emptied();
             if !client.is_muted() && roster.members.len() > 1 {
                 file.advertised = Url::texts(&self.options.peer_urls);
             }

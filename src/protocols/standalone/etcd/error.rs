@@ -46,6 +46,14 @@ pub enum MemberError {
     )]
     LostData(u64),
     #[error(
+        "this member has lost its data, and has founded a new cluster, but its earlier cluster still runs. --data-dir has only \
+        the writes since the loss, and `portolan etcd snapshot` saves them. To get the earlier data, move that folder away, run \
+        `etcdctl member remove` and `etcdctl member add` at another member, and start this one with \
+        --initial-cluster-state=existing. If the others have no quorum, first start the newest of them with \
+        --force-new-cluster. To give the earlier data up instead, restore that snapshot"
+    )]
+    Emptied,
+    #[error(
         "a running cluster waits for this member as {0:x}. Start it with --initial-cluster-state=existing"
     )]
     MustJoin(u64),

@@ -21,6 +21,7 @@ const MEMBER_FILE: &str = "member.json";
 
 /// The content of `member.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored file")]
 pub(super) struct MemberFile {
     /// The id of this member.
     pub(super) id: u64,
@@ -34,6 +35,9 @@ pub(super) struct MemberFile {
     /// Whether another member has gone on without this one.
     #[serde(default)]
     pub(super) is_replaced: bool,
+    /// Whether an earlier cluster, in which this member had another folder, has called it.
+    #[serde(default)]
+    pub(super) is_emptied: bool,
     /// Whether etcd's database was renamed after the takeover.
     #[serde(default)]
     pub(super) has_retired_database: bool,

@@ -3,17 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use base::model::{Feature, MemberList, SERVER_VERSION};
 use etcd_api::{ClusterIdentity, PeerMetrics, Roster, RosterEntry};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use server::replica::{Peer, WantedServer};
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 
 use super::error::MemberError;
 use super::folder::MemberFile;
@@ -23,8 +20,6 @@ use crate::member::{gate_entry, replaces};
 pub(super) const GREETING_HEADER: &str = "portolan-member";
 /// The name of the cluster in Raft's protocol. The greeting tells clusters apart.
 pub(super) const DATACENTER: &str = "etcd";
-/// Callers of another founding are logged once in this time.
-const RIVAL_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 struct Greeting {
@@ -62,7 +57,7 @@ pub(super) struct LocalMember {
     /// Is notified when another cluster answers at the URL of a member.
     pub(super) refused: Notify,
     is_replaced: AtomicBool,
-    rival_reported_at: Mutex<Option<Instant>>,
+    is_emptied: AtomicBool,
 }
 
 impl LocalMember {
@@ -73,7 +68,7 @@ impl LocalMember {
             roster: watch::Sender::new(Arc::new(file.roster.clone())),
             refused: Notify::new(),
             is_replaced: AtomicBool::new(false),
-            rival_reported_at: Mutex::new(None),
+            is_emptied: file.is_emptied.into(),
         }
     }
 
@@ -83,6 +78,17 @@ impl LocalMember {
 
     pub(super) fn is_replaced(&self) -> bool {
         self.is_replaced.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_emptied(&self) -> bool {
+        self.is_emptied.load(Ordering::Relaxed)
+    }
+
+    /// Makes this member stop, if the notice of its earlier cluster is about this folder.
+    pub(super) fn note_emptied(&self, disk: u64) {
+        if disk == self.disk {
+            self.roster.send_if_modified(|_| !self.is_emptied.swap(true, Ordering::Relaxed));
+        }
     }
 
     /// Keeps a roster if it is a newer one of this cluster, and notices one that has replaced this cluster.
@@ -103,6 +109,9 @@ impl LocalMember {
     pub(super) fn entry<'a>(&self, roster: &'a Roster) -> Result<&'a RosterEntry, MemberError> {
         if self.is_replaced() {
             return Err(MemberError::Replaced);
+        }
+        if self.is_emptied() {
+            return Err(MemberError::Emptied);
         }
         let entry = roster.members.get(&self.id).ok_or(MemberError::Removed)?;
         if entry.disk.is_some_and(|disk| disk != self.disk) {
@@ -137,23 +146,6 @@ impl LocalMember {
             Some(known) if known != disk => Err(Refusal::LostData(member)),
             _ => Ok(()),
         }
-    }
-
-    /// The id of a caller whose cluster has this one's id, but was founded separately, if a warning is due.
-    /// An only voter that starts with an empty folder founds such a cluster, and has no other sign of its loss.
-    pub(super) fn rival_to_report(&self, headers: &HeaderMap, now: Instant) -> Option<u64> {
-        let Greeting { cluster, member, .. } = Greeting::read(headers)?;
-        let roster = self.roster();
-        let is_rival = cluster.id == roster.cluster.id
-            && !roster.cluster.matches(cluster)
-            && !replaces(&roster.replaced, cluster.incarnation);
-        let mut reported_at = self.rival_reported_at.lock();
-        if !is_rival || reported_at.is_some_and(|at| now < at + RIVAL_PAUSE) {
-            return None;
-        }
-
-        *reported_at = Some(now);
-        Some(member)
     }
 }
 
@@ -203,31 +195,6 @@ mod tests {
                 other.greeting(),
             )]);
             assert_eq!(member(1, 10, 5).check(&headers), expected);
-        }
-    }
-
-    fn founded(id: u64, incarnation: u64) -> LocalMember {
-        let cluster = ClusterIdentity { id, origin: 0, incarnation };
-        let roster = Roster { cluster, ..Roster::default() };
-        LocalMember::new(&MemberFile { id: 2, roster, ..MemberFile::default() })
-    }
-
-    #[test]
-    fn a_caller_of_another_founding_is_reported_at_a_bounded_rate() {
-        let local = founded(9, 5);
-        let began = base::time::now();
-        for (case, caller, seconds, expected) in [
-            ("the same founding", founded(9, 5), 0, None),
-            ("a new member", founded(9, 0), 0, None),
-            ("an unrelated cluster", founded(8, 6), 0, None),
-            ("another founding", founded(9, 6), 0, Some(2)),
-            ("too soon", founded(9, 6), 29, None),
-            ("after the pause", founded(9, 6), 30, Some(2)),
-        ] {
-            let name = HeaderName::from_static(GREETING_HEADER);
-            let headers = HeaderMap::from_iter([(name, caller.greeting())]);
-            let now = began + Duration::from_secs(seconds);
-            assert_eq!(local.rival_to_report(&headers, now), expected, "{case}");
         }
     }
 }

@@ -13,12 +13,14 @@
 //! folder that the roster names (`local`).
 //!
 //! Start reading in `run.rs`. `first_start` finds the roster of a new member, and `takeover` reads a data
-//! folder of etcd. `recovery` goes on without a majority. `corruption` compares the members' `hashes`, and `traffic` measures their connections.
+//! folder of etcd. `recovery` goes on without a majority, and `emptied` finds a member that has founded a second cluster.
+//! `corruption` compares the members' `hashes`, and `traffic` measures their connections.
 
 mod certificates;
 mod cluster;
 mod corruption;
 mod duties;
+mod emptied;
 mod error;
 mod first_start;
 mod folder;

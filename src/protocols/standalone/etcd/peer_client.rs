@@ -38,6 +38,8 @@ use crate::member::{AddressBook, Dialler, Stream};
 pub(super) const ROSTER_PATH: &str = "/portolan/roster";
 /// The path that answers with a member's hash, or with `null`. The query is the highest revision to cover.
 pub(super) const HASH_PATH: &str = "/portolan/hash";
+/// The path to which a member posts that the receiver is emptied. The query is the number of the receiver's folder.
+pub(super) const EMPTIED_PATH: &str = "/portolan/emptied";
 /// The path at which a connection is upgraded, and the name of the protocol after that.
 pub(super) const RAFT_PATH: &str = "/portolan/raft";
 pub(super) const RAFT_PROTOCOL: &str = "portolan-raft";
@@ -127,6 +129,15 @@ impl PeerClient {
     /// The roster of one member, if it answers in time.
     pub(super) async fn roster_of(&self, member: Member) -> Option<Roster> {
         first_answer(&member, ROSTER_WAIT, |url| self.clone().roster(url).boxed()).await
+    }
+
+    /// Notifies a member that it has lost this cluster's data. The next request for its roster repeats a notice that fails.
+    pub(super) async fn notify_emptied(&self, member: &Member, disk: u64) {
+        let notify = |url: String| {
+            let request = Request::post(format!("{EMPTIED_PATH}?{disk}"));
+            async move { self.send(&url, request, |_response| ready(Ok(()))).await }.boxed()
+        };
+        first_answer(member, ROSTER_WAIT, notify).await;
     }
 
     /// The hash of a member up to a revision, if it has one and answers in time.

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::lifecycle::Tasks;
-use base::time;
 use etcd_api::VERSION;
 use futures::FutureExt as _;
 use http_server::Listener;
@@ -14,7 +13,7 @@ use hyper::body::Incoming;
 use hyper::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -27,7 +26,9 @@ use tokio_rustls::TlsAcceptor;
 use super::certificates::names_address;
 use super::hashes::Hasher;
 use super::local::{GREETING_HEADER, LocalMember};
-use super::peer_client::{HASH_PATH, PeerClient, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, halves};
+use super::peer_client::{
+    EMPTIED_PATH, HASH_PATH, PeerClient, RAFT_PATH, RAFT_PROTOCOL, ROSTER_PATH, halves,
+};
 use crate::member::{Stream, accept_all};
 
 /// Maximum size of a request in bytes.
@@ -113,27 +114,22 @@ impl PeerServer {
         Ok(Box::new(stream))
     }
 
-    fn warn_of_rival(&self, headers: &HeaderMap) {
-        let Some(caller) = self.local.rival_to_report(headers, time::now()) else { return };
-        let member = format!("{caller:x}");
-        tracing::warn!(
-            member,
-            "a member calls whose cluster has the same ID as this one, but was founded separately. If this member \
-             was started with an empty --data-dir, the caller has the earlier data, which this cluster lacks. Check \
-             both before you empty either"
-        );
-    }
-
     async fn answer(&self, request: &Request<Incoming>) -> hyper::http::Result<Response<String>> {
         let response = Response::builder();
         let page = match request.uri().path() {
+            EMPTIED_PATH if request.method() == Method::POST => {
+                let Ok(disk) = request.uri().query().unwrap_or_default().parse() else {
+                    return response.status(StatusCode::BAD_REQUEST).body(String::new());
+                };
+                self.local.note_emptied(disk);
+                Value::Null
+            }
             _ if request.method() != Method::GET => {
                 return response.status(StatusCode::METHOD_NOT_ALLOWED).body(String::new());
             }
             RAFT_PATH => {
                 let response = response.header(GREETING_HEADER, self.local.greeting());
                 if let Err(refusal) = self.local.check(request.headers()) {
-                    self.warn_of_rival(request.headers());
                     return response
                         .status(StatusCode::PRECONDITION_FAILED)
                         .body(refusal.to_string());

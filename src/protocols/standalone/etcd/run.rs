@@ -133,7 +133,7 @@ async fn run_until_stopped(mut options: Options, raft_runtime: Handle) -> Result
     if matches!(ended, Err(MemberError::Removed)) {
         tokio::time::sleep(REMOVAL_TIME).await;
     }
-    if !process.local.is_replaced() {
+    if !process.local.is_replaced() && !process.local.is_emptied() {
         cluster.server.hand_over().await;
     }
     process.tasks.stop(STOP_TIME).await;

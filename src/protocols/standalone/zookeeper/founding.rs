@@ -11,8 +11,10 @@
 //!
 //! A majority of founders waits five seconds for the rest. A server removes the file `initialize` when it has joined an
 //! ensemble, and one that is added or replaced later needs no such file. Unlike in ZooKeeper, this guard also covers a
-//! standalone server. If an empty majority founds a new ensemble by accident, the old servers keep their data, serve no
-//! clients, and log `it belongs to another ensemble`.
+//! standalone server.
+//!
+//! An empty majority founds a new ensemble if no old server answers. As soon as one calls them, they set the new tree aside,
+//! and wait until the old ensemble adds them (`recovery`). In ZooKeeper, the old server stays out, or loses its tree.
 //!
 //! A server that waits for the file `initialize` says so in its log. It needs no restart when the file is created.
 
@@ -197,7 +199,10 @@ impl LocalServer {
             let has_granted = match request {
                 Request::Prepare(ballot) => acceptor.promised == *ballot,
                 Request::Accept(proposal) => acceptor.accepted.as_ref() == Some(proposal),
-                Request::Report | Request::Raft { .. } | Request::Observe { .. } => true,
+                Request::Report
+                | Request::Raft { .. }
+                | Request::Observe { .. }
+                | Request::Emptied { .. } => true,
             };
             has_granted
                 && !report.lacks_marker

@@ -119,8 +119,10 @@ impl Situation<'_> {
         } else if is_majority(copies + 1, self.voters.len()) {
             Some(Reason::Restored)
         } else {
+            // A voter that is down may have writes that this server lacks.
+            let all_answer = self.count(|_, _| true) == self.voters.len();
             let lost = self.count(|disk, report| report.file.disk != disk);
-            (self.has_seen_end && lost > 0).then_some(Reason::DisksLost)
+            (self.has_seen_end && all_answer && lost > 0).then_some(Reason::DisksLost)
         }
     }
 }
@@ -141,8 +143,9 @@ mod tests {
             ("ppp - -", "5--", "end", AskOperator),
             ("ppp - -", "5--", "force", Replace(Reason::Forced)),
             ("ppp ppp ppp", "5ee", "", AskOperator),
-            ("ppp ppp -", "5e-", "end", Replace(Reason::DisksLost)),
-            ("ppp ppp -", "5e-", "end early", Wait),
+            ("ppp ppp -", "5e-", "end", AskOperator),
+            ("ppp ppp ppp", "5ee", "end", Replace(Reason::DisksLost)),
+            ("ppp ppp ppp", "5ee", "end early", Wait),
             ("ppp ppp -", "5c-", "", Replace(Reason::Restored)),
             ("ppp ppp ppp", "5le", "force", Wait),
             ("- - - ___ppp ___ppp", "---56", "force", Yield(5)),

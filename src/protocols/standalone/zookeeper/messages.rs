@@ -29,6 +29,8 @@ pub(super) enum Request {
     Raft { ensemble: u64 },
     /// Asks to be added as an observer. A server of an earlier release closes the connection.
     Observe { id: u64, line: Line },
+    /// Notifies the server with this folder that it has lost the caller's tree, and has founded another ensemble.
+    Emptied { disk: u64 },
 }
 
 /// The state of a server after a request.

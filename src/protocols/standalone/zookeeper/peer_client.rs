@@ -35,6 +35,8 @@ enum PeerError {
         move their data away"
     )]
     OtherEnsemble,
+    #[error("it has lost its data, and has begun an empty tree, which it now sets aside")]
+    Emptied,
     #[error("it has gone on without the majority, and has replaced this server's ensemble")]
     Successor,
     #[error(
@@ -117,7 +119,8 @@ impl LocalServer {
             return Err(PeerError::Predecessor);
         }
         if !replaces(&other.replaced, own.ensemble) {
-            return Err(PeerError::OtherEnsemble);
+            let is_emptied = own.finds_emptied(self.disk, other, report.file.disk);
+            return Err(if is_emptied { PeerError::Emptied } else { PeerError::OtherEnsemble });
         }
         if report.lines.contains_key(&self.options.id) && self.lines().contains_key(&report.id) {
             self.set_aside(None).map_err(io::Error::other)?;
@@ -152,18 +155,29 @@ impl LocalServer {
         endpoint: &Endpoint,
         request: &Request,
     ) -> Result<Answer, PeerError> {
+        let Answer { report, stream } = self.exchange(endpoint, request).await?;
+
+        // This comes first, because a server without lines has no id.
+        let checked = self.check_ensemble(&report);
+        if matches!(checked, Err(PeerError::Emptied)) {
+            // The next request repeats a notice that fails.
+            drop(self.exchange(endpoint, &Request::Emptied { disk: report.file.disk }).await);
+        }
+        checked?;
+        if report.id != id {
+            return Err(PeerError::OtherId(report.id));
+        }
+        Ok(Answer { report, stream })
+    }
+
+    async fn exchange(&self, endpoint: &Endpoint, request: &Request) -> Result<Answer, PeerError> {
         let stream = self.addresses.connect(&endpoint.host, endpoint.port).await?;
         let mut stream: Box<dyn Stream> = match &self.options.quorum_tls {
             Some(tls) => tls.connect(stream, &endpoint.host).await?,
             None => Box::new(stream),
         };
         send(&mut stream, request).await?;
-        let report: Report = receive(&mut stream).await.map_err(PeerError::NoReport)?;
-        // This comes first, because a server without lines has no id.
-        self.check_ensemble(&report)?;
-        if report.id != id {
-            return Err(PeerError::OtherId(report.id));
-        }
+        let report = receive(&mut stream).await.map_err(PeerError::NoReport)?;
         Ok(Answer { report, stream })
     }
 

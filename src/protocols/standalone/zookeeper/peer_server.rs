@@ -45,6 +45,7 @@ impl PeerServer {
                 let sent = self.raft.send((access::halves(stream), from.to_string())).await;
                 return sent.map_err(|_stopped| ErrorKind::BrokenPipe.into());
             }
+            Request::Emptied { disk } => self.local.note_emptied(disk).map_err(io::Error::other)?,
             Request::Observe { id, mut line } => {
                 line.replace_wildcards(from);
                 self.local.add_guest(id, line).map_err(io::Error::other)?;

@@ -170,6 +170,18 @@ impl LocalServer {
         self.replace_ensemble(Reason::Forced)
     }
 
+    /// Gives up the ensemble that this server has founded without its data, if the notice is about this folder.
+    pub(super) fn note_emptied(&self, disk: u64) -> Result<(), MemberError> {
+        if disk != self.disk || self.file().history.pending.is_some() {
+            return Ok(());
+        }
+        tracing::warn!(
+            "this server has lost its data, and has begun an empty tree, but its earlier ensemble still runs. It sets the \
+             writes since the loss aside, and `portolan zookeeper snapshot` saves them"
+        );
+        self.set_aside(None)
+    }
+
     pub(super) fn set_aside(&self, copy_of: Option<u64>) -> Result<(), MemberError> {
         self.update(|file| {
             file.history.is_replaced = true;

@@ -15,6 +15,7 @@ use server::replica::{Peer, WantedServer};
 
 use super::line::{Endpoint, Line, Lines, SERVERS_MAX};
 use super::messages::{Report, Reports};
+use crate::member::{Membership, is_emptied};
 
 /// The servers of an ensemble.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +47,9 @@ pub(super) struct Entry {
     /// Whether it is an observer that only its own file lists.
     #[serde(default)]
     pub(super) is_guest: bool,
+    /// Whether it has ever answered a leader of this ensemble.
+    #[serde(default)]
+    pub(super) has_started: bool,
 }
 
 impl Roster {
@@ -65,6 +69,23 @@ impl Roster {
     /// The id of the server with this folder.
     pub(super) fn id_of(&self, disk: u64) -> Option<u64> {
         self.servers.iter().find(|(_, entry)| entry.disk == disk).map(|(id, _)| *id)
+    }
+
+    /// Whether the server with the folder `disk` has lost this ensemble's tree, and has founded `rival`.
+    pub(super) fn finds_emptied(&self, caller_disk: u64, rival: &Self, disk: u64) -> bool {
+        let Some((caller, server)) = self.id_of(caller_disk).zip(rival.id_of(disk)) else {
+            return false;
+        };
+        rival.replaced.is_empty()
+            && is_emptied(server, caller, &self.membership(), &rival.membership())
+    }
+
+    fn membership(&self) -> Membership {
+        let started = self.servers.iter().filter(|(_, entry)| entry.has_started);
+        Membership {
+            listed: self.servers.keys().copied().collect(),
+            started: started.map(|(id, _)| *id).collect(),
+        }
     }
 
     /// Where the others call the server with this folder.
@@ -117,6 +138,7 @@ impl Roster {
         for (id, entry) in &mut next.servers {
             if let Some(report) = reports.get(id) {
                 (entry.disk, entry.version) = (report.file.disk, report.version);
+                entry.has_started = true;
             }
             let mut lines = [leader]
                 .into_iter()
@@ -246,6 +268,21 @@ pub(super) mod tests {
                 staying.map(|entry| if entry.votes() { 'p' } else { 'o' }).collect();
             assert_eq!(roles, expected, "{files}");
         }
+    }
+
+    #[test]
+    fn a_majority_that_has_founded_an_ensemble_again_is_emptied() {
+        let founded = |files| {
+            let founders = reports(files);
+            Roster::first(&founders[&1].lines, &founders).next(&founders[&1], &founders)
+        };
+        let old = founded("ppp ppp ppp");
+        let new = founded("ppp ppp -");
+        assert!(old.finds_emptied(3, &new, 1));
+        assert!(!new.finds_emptied(1, &old, 3));
+
+        let recovered = Roster { replaced: vec![7], ..new };
+        assert!(!old.finds_emptied(3, &recovered, 1));
     }
 
     #[test]
