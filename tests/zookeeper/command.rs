@@ -32,6 +32,29 @@ async fn a_majority_starts_and_a_lost_disk_loses_no_write() {
 }
 
 #[tokio::test]
+async fn an_emptied_server_sets_its_new_tree_aside_when_its_ensemble_calls() {
+    let [mut a, mut b] = std::array::from_fn(Server::new);
+    let alone = ["standaloneEnabled=false\n", &participants(&[&a])].concat();
+    let observing = [alone.clone(), b.line("observer")].concat();
+    a.start(&observing).create("/kept").await;
+    assert!(b.start(&observing).has("/kept").await);
+    b.stop().await;
+    a.stop().await.wipe().start(&alone).create("/meanwhile").await;
+
+    b.start(&observing);
+    a.logs("Its old data is in").await;
+    a.answers("srvr", "not currently serving").await;
+
+    let log = a.log();
+    let aside = log.split_once("Its old data is in ").unwrap().1.split_whitespace().next().unwrap();
+    let name = aside.rsplit('/').next().unwrap();
+    let [folder, wal, file] = [aside, &format!("wal/portolan-log.{name}"), "backup"]
+        .map(|name| a.path(name).display().to_string());
+    let (_, output) = command(&["zookeeper", "snapshot", "--log", &wal, &folder, &file], &[]).await;
+    assert!(output.starts_with("Saved 5 nodes"), "{output}");
+}
+
+#[tokio::test]
 async fn without_autocreate_only_a_majority_with_the_marker_starts_an_empty_tree() {
     let [mut a, mut b] = std::array::from_fn(Server::new);
     let keys = ["db.autocreate=false\n", &participants(&[&a, &b])].concat();
@@ -135,8 +158,12 @@ async fn a_tree_moves_only_by_an_import_or_a_backup() {
     b.lose("wal").start("").answers("srvr", "Mode: standalone").await;
     let socket = b.path("portolan/admin.sock");
     let target = format!("-http-addr=unix://{}", socket.display());
+    // Without the files of a ZooKeeper, any node may be a container or a TTL node.
     let (code, output) =
         command(&["zookeeper", "import", &target, &a.address().to_string()], &[]).await;
+    assert!(code == 1 && output.contains("--source-dir") && !b.has("/imported").await, "{output}");
+    let (code, output) =
+        command(&["zookeeper", "import", "--yes", &target, &a.address().to_string()], &[]).await;
     assert_eq!(code, 0, "{output}");
     let absent = format!("{target}.absent");
     let (_, output) =

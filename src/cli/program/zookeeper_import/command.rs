@@ -64,6 +64,9 @@ pub(crate) struct Import {
     /// Replace the nodes that the cluster has, and end the sessions of its clients.
     #[arg(long)]
     overwrite: bool,
+    /// Import the nodes that are in none of ZooKeeper's files too. Container and TTL nodes among them become persistent.
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     target: Target,
     #[arg(value_name = "HOST:PORT")]
@@ -86,7 +89,7 @@ impl ZooKeeper {
 
 impl Import {
     async fn run(self, console: &mut Console<'_>) -> Result<u8> {
-        let Self { source, source_dir, overwrite, target, args } = self;
+        let Self { source, source_dir, overwrite, yes, target, args } = self;
         let [addresses] = args.as_slice() else {
             return console.wrong_number_of_arguments(1, args.len());
         };
@@ -97,13 +100,14 @@ impl Import {
         Source::close(client).await;
         let Copied { mut builder, nodes, zxid, ephemerals } =
             copied.context("Nothing was imported")?;
-        let is_named = !source_dir.is_empty();
-        let folders = if is_named { source_dir } else { source.folders(addresses).await };
+        let folders =
+            if source_dir.is_empty() { source.folders(addresses).await } else { source_dir };
         let kinds = find_kinds(&folders, &nodes, &mut builder);
         ensure!(
-            !is_named || kinds.unknown == 0,
-            "Nothing was imported: {} nodes are in no readable file of --source-dir. Name the present dataDir and \
-             dataLogDir of ZooKeeper. Snapshots with snappy can't be read",
+            yes || kinds.unknown == 0,
+            "Nothing was imported: {} nodes are in no readable file of ZooKeeper, and only its files show which are container \
+             and TTL nodes. Name its present dataDir and dataLogDir with --source-dir; snapshots with snappy can't be read. \
+             With --yes, all these nodes become persistent, and never expire",
             kinds.unknown
         );
         let node_count = nodes.len();
@@ -153,8 +157,7 @@ fn print_losses(kinds: &Kinds, ephemerals: &[String], console: &mut Console<'_>)
     }
     if unknown > 0 {
         console.print(format_args!(
-            "Any container and TTL nodes among {unknown} of them have become persistent, because only ZooKeeper's files \
-             show which they are. To keep them, import again with --overwrite and --source-dir."
+            "Any container and TTL nodes among {unknown} of them have become persistent."
         ))?;
     }
     console.print("/zookeeper/config lists the new servers, not the old ones.")?;
