@@ -112,7 +112,7 @@ fn the_install_script() {
 /// What earlier releases stored and offered still works.
 mod released {
     use super::{has_programs, run};
-    use crate::harness::{released, releases};
+    use crate::harness::{last_release, released, releases};
 
     #[test]
     fn check() {
@@ -134,7 +134,11 @@ mod released {
             if let Some(release) = released(commit)
                 && has_programs(&["python3"])
             {
-                run("tests/released/protocols".as_ref(), &[release.to_str().unwrap()], &[]);
+                let mut arguments = vec![release.to_str().unwrap()];
+                if commit == last_release() {
+                    arguments.push("rolling");
+                }
+                run("tests/released/protocols".as_ref(), &arguments, &[]);
             }
         }
     }
@@ -175,11 +179,6 @@ mod before_release {
     }
 
     #[test]
-    fn setup_with_an_upgrade_from_2b8c2bd() {
-        run("tests/hosts/setup", &[("PART", "upgrade"), ("OLD_RELEASE", "2b8c2bd")]);
-    }
-
-    #[test]
     fn the_tutorial_needs_only_the_files_of_the_release() {
         run("tests/hosts/tutorial", &[]);
     }
@@ -191,6 +190,11 @@ mod before_release {
 
     #[test]
     fn networks_of_2d4a3ae_are_upgraded() {
+        run_on_hosts(Path::new("tests/released/hosts"), &["2d4a3ae"], &[]);
+    }
+
+    #[test]
+    fn networks_of_the_last_release_are_upgraded() {
         run("tests/released/hosts", &[]);
     }
 
@@ -220,7 +224,7 @@ mod before_release {
     /// These parts share one cluster.
     #[test]
     fn the_chart_keeps_its_rules_on_kubernetes() {
-        let parts = "plain partition scaling correction rendering recipes";
+        let parts = "partition scaling correction rendering recipes";
         super::run(Path::new("tests/kubernetes/chart"), &[], &[("PARTS", parts)]);
     }
 

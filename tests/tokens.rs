@@ -1,21 +1,16 @@
-//! `acl.enabled` in a cluster that is not secure: the upgrade from a release without tokens, and a revocation.
+//! `acl.enabled` in a cluster that is not secure: the token of DNS, and a revocation.
 
 use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
 
 use crate::harness::{
-    Agent, Cluster, DENY_BY_DEFAULT, Http, MANAGEMENT_TOKEN, Role, Transport, back_off, command,
-    create_token, dns_query, free_address, is_consul, released, skip, until,
+    Agent, Cluster, DENY_BY_DEFAULT, MANAGEMENT_TOKEN, Role, Transport, back_off, command,
+    create_token, dns_query, free_address, is_consul, skip, until,
 };
 
 const LIMIT: Duration = Duration::from_mins(1);
 const DNS_TOKEN: &str = "dddddddd-dddd-dddd-dddd-dddddddddddd";
-
-async fn wait_for_status(http: &Http, path: &str, status: u16) {
-    let has = || async { http.try_get(path).await.ok().filter(|it| it.status == status) };
-    until(&format!("{path} has the status {status}"), LIMIT, has).await;
-}
 
 async fn wait_for_records(agent: &Agent, count: usize) {
     let has = || async {
@@ -27,52 +22,28 @@ async fn wait_for_records(agent: &Agent, count: usize) {
 }
 
 #[tokio::test]
-async fn tokens_wait_for_the_last_server_and_old_agents_keep_their_services() {
+async fn status_says_that_dns_needs_a_token() {
     if is_consul() {
-        return skip("tokens in a mixed cluster", "the earlier release can't join Consul");
+        return skip("the token of DNS", "Consul has no command `status`");
     }
-    let Some(release) = released("2d4a3ae") else { return };
-    let join = vec![free_address(), free_address()];
     let role = Role::Server { expect: 1, join: Vec::new() };
-    let mut new = Agent::new("new", join[0], &role, &[]);
-    let role = Role::Joining { join: join.clone() };
-    let mut old = Agent::new("old", join[1], &role, &[]).with_program(release.clone());
-    let mut host =
-        Agent::new("host", free_address(), &Role::Client { join }, &[]).with_program(release);
-    for agent in [&mut new, &mut old, &mut host] {
-        agent.start();
-        agent.wait_until_ready().await;
-    }
-    new.http().put_ok("/v1/kv/a", "1").await;
-    new.kill().await;
-    let mut new = new.with_fragment(DENY_BY_DEFAULT);
-    new.start();
+    let mut server = Agent::new("s1", free_address(), &role, &[DENY_BY_DEFAULT]);
+    server.start();
+    server.wait_until_ready().await;
+    let web =
+        r#"{"Node": "h1", "Address": "192.0.2.1", "Service": {"Service": "web", "Port": 80}}"#;
+    server.http().put_ok("/v1/catalog/register", web).await;
 
-    // An upgraded server never lets a caller pass that its configuration forbids.
-    let stranger = new.http().with_token(None);
-    wait_for_status(&old.http(), "/v1/kv/a", 200).await;
-    wait_for_status(&stranger, "/v1/kv/a", 403).await;
-    let refused = new.http().put("/v1/acl/policy", r#"{"Name": "p"}"#).await.text();
-    assert!(refused.contains("upgrade"), "{refused}");
-
-    old.kill().await;
-    let mut old = old.with_program(crate::harness::program()).with_fragment(DENY_BY_DEFAULT);
-    old.start();
-    wait_for_status(&new.http(), "/v1/kv/a", 200).await;
-    wait_for_status(&old.http().with_token(None), "/v1/kv/a", 403).await;
-    host.http().put_ok("/v1/agent/service/register", r#"{"Name": "web", "Port": 80}"#).await;
-    wait_for_records(&host, 1).await;
-    assert_eq!(host.http().get("/v1/kv/a").await.status / 100, 5, "an old agent has no token");
-
-    wait_for_records(&new, 0).await;
-    let address = new.http().address().to_string();
+    wait_for_records(&server, 0).await;
+    let address = server.http().address().to_string();
     let login = [("CONSUL_HTTP_ADDR", address.as_str()), ("CONSUL_HTTP_TOKEN", MANAGEMENT_TOKEN)];
     let (code, text) = command(&["status"], &login).await;
     assert!(code != 0 && text.contains("DNS finds no service"), "{text}");
+
     let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
-    create_token(&new, DNS_TOKEN, rules).await;
+    create_token(&server, DNS_TOKEN, rules).await;
     assert_eq!(command(&["acl", "set-agent-token", "dns", DNS_TOKEN], &login).await.0, 0);
-    wait_for_records(&new, 1).await;
+    wait_for_records(&server, 1).await;
 }
 
 #[tokio::test]

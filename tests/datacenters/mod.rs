@@ -14,5 +14,4 @@ mod queries;
 pub(crate) mod sites;
 mod thin_line;
 mod tokens;
-mod upgrade;
 mod upkeep;

@@ -85,7 +85,8 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
     assert_eq!(failures, [""; 0]);
 }
 
-/// Starts three servers and two agents of the release, and a service on each host with Docker.
+/// Starts three servers and two agents of the release, and a service on each host with Docker. Then it stops
+/// all agents, and starts the program under test.
 fn start_and_upgrade(hosts: &Hosts<5>, release: &std::path::Path) {
     let all @ [h1, _, _, h4, h5] = hosts.all();
     let old = release.display().to_string();
@@ -105,7 +106,11 @@ fn start_and_upgrade(hosts: &Hosts<5>, release: &std::path::Path) {
     }
     for host in all {
         host.stop_agent();
+    }
+    for host in all {
         host.restart_agent();
+    }
+    for host in all {
         host.wait_for_success("portolan kv put load x", seconds(30));
     }
     h1.wait_for_success("portolan secure -dry-run", seconds(30));

@@ -1,15 +1,12 @@
-//! What backups, `status` and upgrades do with etcd's keyspaces.
+//! What backups and `status` do with etcd's keyspaces.
 
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::harness::{ETCD_PORT, Endpoint, one_server};
-use crate::harness::{
-    Agent, Cluster, Role, command, free_address, is_consul, program, released, until, within,
-};
+use super::harness::{Endpoint, one_server};
+use crate::harness::{Agent, Role, command, free_address, is_consul, until, within};
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -152,73 +149,4 @@ async fn status_reports_the_quota_and_shows_prefixes_only_to_administrators() {
     };
     until("there is room", LIMIT, put).await;
     wait_for_status(&admin, 0, "All is well").await;
-}
-
-/// Restarts a server with another program and this content of its extra configuration file.
-pub(crate) async fn replace(
-    cluster: &mut Cluster,
-    at: usize,
-    program: &Path,
-    (file, config): (&Path, &str),
-) {
-    let mut server = cluster.servers.remove(at).with_program(program.to_owned());
-    server.terminate();
-    server.wait_for_exit().await;
-    std::fs::write(file, config).unwrap();
-    server.start();
-    server.wait_until_ready().await;
-    let http = server.http();
-    let put = || async { (http.try_put("/v1/kv/b", "").await.ok()?.status == 200).then_some(()) };
-    until("the cluster takes writes", LIMIT, put).await;
-    cluster.servers.insert(at, server);
-}
-
-#[tokio::test]
-async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back() {
-    let Some(old) = released("42155b5") else {
-        return;
-    };
-    let folder = TempDir::new().unwrap();
-    let new = program();
-    let file = folder.path().join("etcd.hcl");
-    std::fs::write(&file, "").unwrap();
-    let join = [(); 3].map(|()| free_address());
-    let mut cluster = Cluster { servers: Vec::new() };
-    for (name, address) in ["s1", "s2", "s3"].into_iter().zip(join) {
-        let server =
-            Agent::new(name, address, &Role::Server { expect: 3, join: join.to_vec() }, &[]);
-        let mut server = server.with_program(old.clone()).with_file(&file);
-        server.start();
-        cluster.servers.push(server);
-    }
-    cluster.wait_for_voters().await;
-
-    for at in 0..2 {
-        replace(&mut cluster, at, &new, (&file, ETCD_PORT)).await;
-    }
-    wait_for_status(&open_port(&cluster.servers[0]), 1, "host s2: the port for etcd's clients")
-        .await;
-    for address in join {
-        assert!(tokio::net::TcpStream::connect(Endpoint::at(address).0).await.is_err());
-    }
-    replace(&mut cluster, 2, &new, (&file, ETCD_PORT)).await;
-    for endpoint in join.map(Endpoint::at) {
-        endpoint.wait_until_ready().await;
-    }
-    wait_for_status(&open_port(&cluster.servers[0]), 0, "All is well").await;
-
-    let backup = folder.path().join("backup").display().to_string();
-    snapshot(&admin_socket(&cluster.servers[0]), "save", &backup).await;
-    replace(&mut cluster, 0, &old, (&file, "")).await;
-    snapshot(&admin_socket(&cluster.servers[0]), "restore", &backup).await;
-    replace(&mut cluster, 0, &new, (&file, ETCD_PORT)).await;
-    for endpoint in join.map(Endpoint::at) {
-        endpoint.wait_until_ready().await;
-        let put = || async {
-            (endpoint.post("/v3/kv/put", &json!({"key": "YQ=="})).await.status == 200).then_some(())
-        };
-        until("the server knows of the upgrade", LIMIT, put).await;
-    }
-    write(&cluster.servers[0], "1").await;
-    assert_eq!(read(&cluster.servers[2]).await, ["1", "1", "1"]);
 }

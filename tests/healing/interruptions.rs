@@ -1,11 +1,11 @@
-//! A second fault in the middle of a healing: a crash, a downgrade, or a snapshot that is damaged on its way.
+//! A second fault in the middle of a healing: a crash, or a snapshot that is damaged on its way.
 
 use std::fs;
 
 use super::cluster::three;
-use super::files::{LIMIT, count_keys, find, flip, newest_segment, wait_for, write_keys};
+use super::files::{LIMIT, count_keys, find, flip, newest_segment, write_keys};
 use crate::failpoints::send_command;
-use crate::harness::{Agent, Role, free_address, released, setting, until};
+use crate::harness::{Agent, Role, free_address, setting, until};
 
 /// Leaves all three stopped, and five new writes only on the first.
 async fn damage_one_of_two_copies(servers: [&mut Agent; 3], name: &str) {
@@ -54,25 +54,6 @@ async fn a_crash_at_any_step_of_a_repair_forgets_no_loss() {
             "{point:?}"
         );
     }
-}
-
-#[tokio::test]
-async fn a_downgrade_forgets_no_loss() {
-    let Some(release) = released("f7467d0") else { return };
-    let [mut whole, mut damaged, mut lagging] = three(&[]).await;
-    damage_one_of_two_copies([&mut whole, &mut damaged, &mut lagging], "a").await;
-    damaged.start();
-    lagging.start();
-    wait_for_doubt(&damaged).await;
-
-    damaged.kill().await;
-    damaged = damaged.with_program(release);
-    damaged.start();
-    wait_for(&damaged, &["members"], "alive").await;
-    // The read waits several seconds for a leader.
-    assert_eq!(lagging.http().get("/v1/kv/paid/a4?consistent").await.status, 500);
-    whole.start();
-    assert_eq!(count_keys(&damaged).await, 5);
 }
 
 #[tokio::test]

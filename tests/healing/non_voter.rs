@@ -1,18 +1,18 @@
 //! A cluster of two servers, in which the second has no vote, but may have the only copy of a write.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use super::files::{count_keys, follow_advice, newest_segment, stop, wait_for, write_keys};
-use crate::harness::{Agent, Role, free_address, is_consul, program, released};
+use crate::harness::{Agent, Role, free_address, is_consul};
 
-/// The voter comes first. The other server runs `program`.
-async fn pair(program: PathBuf) -> [Agent; 2] {
+/// The voter comes first.
+async fn pair() -> [Agent; 2] {
     let role = Role::Server { expect: 1, join: Vec::new() };
     let mut voter = Agent::new("first", free_address(), &role, &[]);
     let role = Role::Server { expect: 0, join: vec![voter.address()] };
-    let mut other = Agent::new("second", free_address(), &role, &[]).with_program(program);
+    let mut other = Agent::new("second", free_address(), &role, &[]);
     voter.start();
     other.start();
     count_keys(&other).await;
@@ -29,7 +29,7 @@ async fn the_voter_heals_from_it_and_never_overwrites_its_commits() {
     if is_consul() {
         return;
     }
-    let [mut voter, mut other] = pair(program()).await;
+    let [mut voter, mut other] = pair().await;
     let image = tempfile::tempdir().unwrap();
     stop(&mut voter).await;
     replace_folder(&voter.data_dir(), image.path());
@@ -74,23 +74,4 @@ async fn the_voter_heals_from_it_and_never_overwrites_its_commits() {
     assert!(other.data_dir().join("damaged/only-copy").exists());
     write_keys(&other, "c", 1).await;
     assert_eq!(count_keys(&other).await, 3);
-}
-
-#[tokio::test]
-async fn one_of_an_earlier_release_is_named_in_place_of_a_loss() {
-    let Some(earlier) = released("f8a49e1") else { return };
-    let [mut voter, mut other] = pair(earlier).await;
-    write_keys(&voter, "a", 5).await;
-    assert_eq!(count_keys(&other).await, 5);
-
-    voter.kill().await;
-    fs::remove_file(newest_segment(&voter.data_dir())).unwrap();
-    voter.start();
-    let (code, status) = wait_for(&voter, &["status"], "Upgrade second").await;
-    assert!(code == 2 && !status.contains("accept-loss"), "{status}");
-
-    other.kill().await;
-    let mut other = other.with_program(program());
-    other.start();
-    assert_eq!(count_keys(&voter).await, 5);
 }

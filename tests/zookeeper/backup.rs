@@ -1,4 +1,4 @@
-//! What backups and upgrades do with ZooKeeper's tree.
+//! ZooKeeper's tree in a cluster of agents: its backups, and the servers that it lists.
 
 use std::time::Duration;
 
@@ -6,11 +6,9 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use zookeeper_proto::{Client, CreateMode};
 
-use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of, wait_for_port, word};
-use crate::etcd::operating::{
-    admin_socket, files_of, open_port, replace, snapshot, wait_for_status,
-};
-use crate::harness::{Agent, Cluster, Role, free_address, is_consul, program, released, until};
+use super::ensemble::{Ensemble, ZOOKEEPER_PORT, address_of};
+use crate::etcd::operating::{admin_socket, files_of, open_port, snapshot};
+use crate::harness::{Agent, Cluster, Role, free_address, is_consul, until};
 use crate::secure::fleet::Member;
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -92,46 +90,23 @@ async fn a_cluster_that_is_rebuilt_from_its_backup_has_the_tree() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn the_port_waits_for_the_last_upgrade_and_an_unused_one_allows_the_way_back()
--> anyhow::Result<()> {
-    let Some(old) = released("42155b5") else {
+async fn the_configuration_lists_a_server_without_the_port() -> anyhow::Result<()> {
+    if is_consul() {
         return Ok(());
-    };
-    let folder = TempDir::new()?;
-    let new = program();
-    let file = folder.path().join("port.hcl");
-    std::fs::write(&file, "")?;
-    let join = [(); 3].map(|()| free_address());
-    let role = Role::Server { expect: 3, join: join.to_vec() };
-    let mut cluster = Cluster::start_all(vec![
+    }
+    let join = [(); 2].map(|()| free_address());
+    let role = Role::Server { expect: 2, join: join.to_vec() };
+    let cluster = Cluster::start_all(vec![
         Agent::new("s1", join[0], &role, &[ZOOKEEPER_PORT]),
         Agent::new("s2", join[1], &role, &[]),
-        Agent::new("s3", join[2], &role, &[]).with_program(old.clone()).with_file(&file),
     ])
     .await;
-    let [first, portless, last] = [0, 1, 2].map(|index| address_of(&cluster.servers[index]));
-    let http = open_port(&cluster.servers[1]);
-    wait_for_status(&http, 1, "host s1: the port for ZooKeeper's clients waits").await;
-    assert!(TcpStream::connect(first).await.is_err());
+    let [open, portless] = [0, 1].map(|index| address_of(&cluster.servers[index]));
 
-    replace(&mut cluster, 2, &new, (&file, ZOOKEEPER_PORT)).await;
-    wait_for_port(first).await;
-    wait_for_port(last).await;
-    assert_eq!(word(last, "ruok").await.as_deref(), Some("imok"));
-    assert!(!wait_for_status(&http, 0, "All is well").await.contains("ZooKeeper"));
-    replace(&mut cluster, 2, &old, (&file, "")).await;
-    wait_for_status(&http, 1, "host s1: the port for ZooKeeper's clients waits").await;
-
-    replace(&mut cluster, 2, &new, (&file, ZOOKEEPER_PORT)).await;
-    let connect = |address| {
-        until("a session opens", LIMIT, move || async move { Client::connect(address).await.ok() })
-    };
-    connect(first).await.0.create("/a", b"1", CreateMode::Persistent).await?;
-    let (mut client, _) = connect(last).await;
-    assert_eq!(client.get("/a").await?.0, "1");
+    let connect = || async { Client::connect(open).await.ok() };
+    let (mut client, _) = until("a session opens", LIMIT, connect).await;
     let config = String::from_utf8(client.get("/zookeeper/config").await?.0.to_vec())?;
     assert!(config.contains(&format!("={}:8300:8301:participant\n", join[1])), "{config}");
-    wait_for_status(&http, 0, "ZooKeeper has 5 nodes").await;
     assert!(TcpStream::connect(portless).await.is_err());
     Ok(())
 }

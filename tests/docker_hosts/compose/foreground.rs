@@ -69,16 +69,6 @@ pub(super) fn end_at_an_exit(host: &Host) {
     project.shell("compose down");
 }
 
-/// A server and a host of an earlier release announce no start, so the lines come from the log.
-pub(super) fn print_from_an_older_host(upgraded: &Host) {
-    let services = "
-  old: {<<: *all, command: [sh, -c, 'echo a; exit 3'], deploy: {placement: {constraints: [node.hostname == h1]}}}";
-    let project = project(upgraded, "older", services);
-    project.try_shell("compose up >out");
-    assert_eq!(project.shell("of old").stdout, "a\nexit 3");
-    project.shell("compose down");
-}
-
 /// Without a log, the line can come only from a stream that was attached before the start.
 pub(super) fn attach_with_a_token(project: &Project<'_>) {
     let yaml =

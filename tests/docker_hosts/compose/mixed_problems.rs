@@ -1,4 +1,4 @@
-//! During an upgrade, both versions report the same problems in the same words, whichever of them leads.
+//! During an upgrade, both versions report the problems of the last release in the same words, whichever of them leads.
 
 use super::fleet::{Project, wait_for_cluster};
 use crate::docker_hosts::harness::{Host, seconds};
@@ -51,18 +51,19 @@ impl<'a> Broken<'a> {
         Self { hosts, project }
     }
 
-    /// An agent that has just started needs a few attempts until it reports an error again.
+    /// An agent that has just started needs a few attempts until it reports an error again. The later release may report more.
     pub(super) fn assert_same_on_all_hosts(&self) {
         for host in self.hosts {
-            host.wait_for_success(&format!("{{ {READ}; }} | diff /srv/problems -"), seconds(60));
+            let lacks_none =
+                format!("{{ {READ}; }} >/srv/reported; ! grep -vxFf /srv/reported /srv/problems");
+            host.wait_for_success(&lacks_none, seconds(60));
         }
     }
 
-    /// Restarts the only server of the earlier release, so that a later one leads and writes its reasons with their types.
+    /// Restarts the only server of the earlier release, so that it follows a leader of the later one.
     pub(super) fn assert_same_under_a_later_leader(self) {
         self.hosts[0].stop_agent();
-        let view = "curl -s --unix-socket /run/portolan/admin.sock http://a/v1/internal/compose/project/broken";
-        self.hosts[1].wait_for_text(view, r#""blocked_details":{"after":{"kind""#, seconds(60));
+        self.hosts[1].wait_for_success("portolan node ls | grep '^h[23] .* leader '", seconds(60));
         self.hosts[0].restart_agent();
         wait_for_cluster(&self.hosts[0], self.hosts.len(), self.hosts.len());
 

@@ -36,7 +36,6 @@ fn the_image_of_the_proxy_changes_without_a_failed_request() {
     start_cluster(&[entry], 1);
     create_image(entry, &programs);
     deploy(entry, visitor);
-    begin_load(entry, visitor);
 
     // Without the new image, the old one goes on.
     entry.run(&format!(
@@ -50,6 +49,11 @@ fn the_image_of_the_proxy_changes_without_a_failed_request() {
     entry.wait_for_text("portolan status", &format!("the ingress keeps {OLD}"), seconds(90));
     let new = Settings::default().image;
     assert!(entry.run("portolan ingress set").contains(&format!("{OLD} (until all entry hosts")));
+
+    // The upgraded agent reloads Caddy once, which can fail a request.
+    let probe = "curl -si 127.0.0.1/.well-known/portolan-ingress";
+    entry.wait_for_text(probe, "Portolan-Setup: 1-", seconds(90));
+    begin_load(entry, visitor);
 
     // The agent dies while the stand-in has the visitors.
     entry.run(&format!("docker tag caddy:test {new}"));

@@ -1,16 +1,17 @@
-//! The hosts of a release, with tokens and a Compose project, are upgraded one by one.
+//! The hosts of a release, with tokens and a Compose project, are upgraded: those of the last release one by one, and those of an
+//! older release after all agents have stopped.
 //!
-//! No container is replaced, neither by the upgrade nor by the next `up`. All that the release has stored keeps working: tokens,
-//! secrets, webhooks, the history, archives and backups, and the volumes of copies with their primary and their store.
+//! No container is replaced or restarted, neither by the upgrade nor by the next `up`. All that the release has stored keeps working:
+//! tokens, secrets, webhooks, the history, archives and backups, and the volumes of copies with their primary and their store.
 //!
-//! The project has what later releases place or route differently: peers on one host, an empty anonymous volume, and several
-//! replicas behind a published port.
+//! The project has what later releases place, route or guard differently: peers on one host, anonymous volumes, several replicas
+//! behind a published port, a worker without a port, a job, a writable bind mount, and secrets from several sources.
 
 use serde_json::Value;
 
 use super::fleet::{NO_RESOLVER, Project, start_cluster, wait_for_cluster};
 use super::mixed_problems::Broken;
-use crate::docker_hosts::harness::{Engine, Host, Hosts, seconds};
+use crate::docker_hosts::harness::{Engine, Host, Hosts, Output, seconds};
 use crate::harness::{last_release, program, released, releases};
 
 const SHOP: &str = r#"
@@ -37,6 +38,16 @@ services:
 #spread  node1: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: ["node1:/node"]}
 #spread  node2: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: ["node2:/node"]}
 #spread  idle: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, restart: always, volumes: [/unused]}
+#last  migrate: {image: "box:1", command: "true", restart: "no"}
+#last  worker:
+#last    image: box:1
+#last    command: [sh, -c, "touch /cache/used; exec sleep 9999"]
+#last    stop_signal: SIGKILL
+#last    depends_on: {migrate: {condition: service_completed_successfully}}
+#last    env_file: [.env, worker.env]
+#last    environment: {KEY: "${EARLIER}"}
+#last    volumes: [/cache, "./worker.conf:/worker.conf"]
+#last    pre_stop: [{command: "true"}]
 secrets: {password: {file: ./password}}
 volumes:
   data: {}
@@ -50,6 +61,9 @@ services:
   right: {image: "box:1", command: sleep 9999, stop_signal: SIGKILL, volumes: ["right:/data"]}
 volumes: {left: {}, right: {}}
 "#;
+/// What `worker` reads. Both env files have a variable that a secret overrides.
+const PREPARE_WORKER: &str = "echo setting >worker.conf; echo QUEUE=development >worker.env; echo MAIL=development >.env
+    echo QUEUE=production | portolan secret set --from-env-file -; echo production | portolan secret set MAIL";
 const FILL_RING: &str = r#"compose exec -T --index 2 ring sh -c 'echo second >/own/index.html
     { printf "PUT /v1/kv/a HTTP/1.0\r\nX-Consul-Token: $CONSUL_HTTP_TOKEN\r\nContent-Length: 4\r\n\r\nkept"; sleep 2; } | nc 127.0.0.1 8500'"#;
 const OWN_KEY: &str = r#"compose exec -T ring sh -c 'wget -qO- --header "X-Consul-Token: $CONSUL_HTTP_TOKEN" "127.0.0.1:8500/v1/kv/a?raw"'"#;
@@ -60,45 +74,58 @@ const TABLE: &str = "compose exec -T db cat /data/table";
 
 #[test]
 fn three_servers_of_the_last_release() {
-    upgrade::<3>(last_release(), 3);
+    let Some(hosts) = start_release::<3>(last_release(), 3) else { return };
+    let all @ [h1, h2, h3] = hosts.all();
+    let shop = Shop::create(all, last_release());
+    let broken = Broken::deploy(all);
+    let upgrade = |host: &Host, containers: &[String]| {
+        host.stop_agent();
+        install(host);
+        host.restart_agent();
+        wait_for_cluster(host, 3, 3);
+        shop.assert_kept(containers);
+    };
+
+    upgrade(h3, &shop.containers());
+    broken.assert_same_on_all_hosts();
+
+    // An update works while versions differ.
+    shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
+    h3.run("portolan secret set -p shop --generate KEY");
+
+    let containers = shop.containers();
+    upgrade(h2, &containers);
+    broken.assert_same_under_a_later_leader();
+    upgrade(h1, &containers);
+    shop.deploy_unchanged(&containers);
+    shop.restore();
 }
 
 #[test]
 fn the_data_of_42155b5() {
-    upgrade::<1>("42155b5", 1);
-}
-
-#[test]
-fn the_data_of_f7467d0() {
-    upgrade::<2>("f7467d0", 1);
+    stop_and_upgrade::<1>("42155b5");
 }
 
 /// The second host keeps the backups.
 #[test]
 fn the_data_of_2b8c2bd() {
-    upgrade::<2>("2b8c2bd", 1);
+    stop_and_upgrade::<2>("2b8c2bd");
 }
 
-mod before_release {
-    #[test]
-    fn three_servers_of_f7467d0() {
-        super::upgrade::<3>("f7467d0", 3);
-    }
-
-    #[test]
-    fn three_servers_of_42155b5() {
-        super::upgrade::<3>("42155b5", 3);
-    }
-
-    #[test]
-    fn three_servers_of_2b8c2bd() {
-        super::upgrade::<3>("2b8c2bd", 3);
-    }
+#[test]
+fn the_data_of_f7467d0() {
+    stop_and_upgrade::<2>("f7467d0");
 }
 
-fn upgrade<const N: usize>(commit: &str, servers: usize) {
-    let Some(release) = released(commit) else { return };
-    let Some(hosts) = Hosts::boot_with([Engine::V28; N], NO_RESOLVER) else { return };
+#[test]
+fn the_data_of_f8a49e1() {
+    stop_and_upgrade::<2>("f8a49e1");
+}
+
+/// Boots a cluster that runs the release.
+fn start_release<const N: usize>(commit: &str, servers: usize) -> Option<Hosts<N>> {
+    let release = released(commit)?;
+    let hosts = Hosts::boot_with([Engine::V28; N], NO_RESOLVER)?;
     let all = hosts.all();
 
     // Each host has a `/srv` of its own, and so its own version.
@@ -107,60 +134,34 @@ fn upgrade<const N: usize>(commit: &str, servers: usize) {
         host.run(&format!("ln -s '{}' /srv/portolan", release.display()));
     }
     start_cluster(&all.each_ref(), servers);
+    Some(hosts)
+}
+
+fn install(host: &Host) {
+    host.run(&format!("ln -sfn '{}' /srv/portolan", program().canonicalize().unwrap().display()));
+}
+
+/// Upgrades a cluster with one server, as a release before the last one requires.
+fn stop_and_upgrade<const N: usize>(commit: &str) {
+    let Some(hosts) = start_release::<N>(commit, 1) else { return };
+    let all = hosts.all();
     let shop = Shop::create(all, commit);
-    let has_secrets = is_since("f8a49e1", commit);
-    if has_secrets {
-        shop.project.shell("portolan secret set --generate EARLIER");
-    }
-    let mut broken = (commit == last_release() && servers == 3).then(|| Broken::deploy(all));
+    let containers = shop.containers();
 
-    for (step, host) in all.iter().rev().enumerate() {
-        let before = shop.containers();
-        host.run(&format!(
-            "ln -sfn '{}' /srv/portolan",
-            program().canonicalize().unwrap().display()
-        ));
+    for host in all {
         host.stop_agent();
+        install(host);
+    }
+    for host in all {
         host.restart_agent();
-        wait_for_cluster(if servers == N { host } else { &all[0] }, N, servers);
-        shop.assert_kept(&before);
-
-        if let Some(broken) = &broken {
-            broken.assert_same_on_all_hosts();
-        }
-        if let Some(broken) = broken.take_if(|_| step == 1) {
-            broken.assert_same_under_a_later_leader();
-        }
-
-        // An update works while versions differ.
-        if step == 0 && servers > 1 {
-            shop.project.shell("PAGE=three compose up -d --wait; compose up -d --wait");
-            shop.restore_beside_older_servers(host);
-            assert_newer_keys_wait(host);
-            super::foreground::print_from_an_older_host(host);
-            if has_secrets {
-                host.run("portolan secret set -p shop --generate KEY");
-            } else {
-                assert_newer_commands_wait(host);
-            }
-        }
     }
+    wait_for_cluster(&all[0], N, 1);
+    shop.assert_kept(&containers);
 
-    let before = shop.containers();
-    let first_up = shop.project.shell("compose up -d --wait");
-    shop.assert_kept(&before);
-    if has_secrets {
-        shop.project.shell("portolan secret ls | grep EARLIER");
-        assert!(shop.project.shell("portolan secret guard").contains("is on"));
-        shop.project.shell("portolan ingress set | grep 'entry-hosts.* servers'");
-    } else {
-        assert!(shop.project.shell("portolan secret guard").contains("is off"));
-        assert!(shop.project.shell("portolan secret guard on").contains("is on"));
-        shop.project.shell("portolan ingress set | grep 'entry-hosts.* home'");
-    }
+    let first_up = shop.deploy_unchanged(&containers);
     shop.restore();
 
-    if shop.has_peers {
+    if shop.has_peers_on_one_host {
         let warning = "node1 and node2 look like members of one cluster, but share the host h1";
         assert!(first_up.contains(warning), "{first_up:?}");
         shop.separate_peers();
@@ -174,35 +175,6 @@ fn assert_new_peers_are_spread(host: &Host) {
     assert!(output.contains("left and right have the same image and separate data"), "{output:?}");
     assert_ne!(pair.field("left", "Host"), pair.field("right", "Host"));
     assert!(pair.shell("compose ps -q right").contains("doesn't know its id"));
-}
-
-/// Secrets and zones need servers of 0.6.0.
-fn assert_newer_commands_wait(upgraded: &Host) {
-    upgraded.run("! portolan secret set -p shop --generate KEY");
-    for command in ["dns add -provider exec -program /bin/true a.test", "set -entry-hosts servers"]
-    {
-        assert!(
-            upgraded.try_run(&format!("portolan ingress {command}")).contains("finish the upgrade")
-        );
-    }
-}
-
-/// An earlier server would keep no standby, would give a shared volume two writers, and would drop the other keys.
-fn assert_newer_keys_wait(upgraded: &Host) {
-    for (key, own, rest) in [
-        ("x-standby", "", "x-standby: true, volumes: {data: {}}"),
-        ("x-shared", "", "volumes: {data: {driver: nas, x-shared: true}}"),
-        ("x-peers", "x-peers: false", "volumes: {data: {}}"),
-        ("x-publish: balanced", "ports: [\"81:80\"], x-publish: balanced", "volumes: {data: {}}"),
-    ] {
-        let service = format!("services: {{a: {{image: box:1, volumes: [data:/data], {own}}}}}");
-        let up = format!("echo '{{{service}, {rest}}}' | portolan compose -p keys -f - up -d");
-        let output = upgraded.try_run(&up);
-        assert!(
-            output.contains(&format!("{key} needs a later release on all servers")),
-            "{output:?}"
-        );
-    }
 }
 
 /// Whether the release `commit` is `first` or a later one.
@@ -219,19 +191,23 @@ struct Shop<'a> {
     /// The id of the backup of `db`, if the release has backups.
     backup: Option<String>,
     has_copies: bool,
-    /// Whether it has peers, which the release has put on one host.
-    has_peers: bool,
+    has_secrets: bool,
+    has_peers_on_one_host: bool,
 }
 
 impl<'a> Shop<'a> {
     fn create(hosts: &'a [Host], commit: &str) -> Self {
         let has_backups = is_since("2b8c2bd", commit);
         let has_copies = is_since("f7467d0", commit);
-        let has_peers = commit == "f8a49e1";
+        let has_secrets = is_since("f8a49e1", commit);
+        let is_last = commit == last_release();
         let mut file = SHOP.replace("COPIES", &hosts.len().to_string());
-        for (mark, is_offered) in
-            [("#backups", has_backups), ("#copies", has_copies), ("#spread", has_peers)]
-        {
+        for (mark, is_offered) in [
+            ("#backups", has_backups),
+            ("#copies", has_copies),
+            ("#spread", has_secrets),
+            ("#last", is_last),
+        ] {
             if is_offered {
                 file = file.replace(mark, "");
             }
@@ -239,6 +215,12 @@ impl<'a> Shop<'a> {
 
         let project = Project::new(&hosts[0], "shop", &file);
         project.write("password", "swordfish");
+        if has_secrets {
+            project.shell("portolan secret set --generate EARLIER");
+        }
+        if is_last {
+            project.shell(PREPARE_WORKER);
+        }
         project.shell("PAGE=one compose up -d --wait; compose up -d --wait; compose exec -T db sh -c 'echo row >/data/table'");
         if has_copies {
             project.shell(FILL_RING);
@@ -266,12 +248,15 @@ impl<'a> Shop<'a> {
             token: token["SecretID"].as_str().unwrap().to_owned(),
             backup,
             has_copies,
-            has_peers,
+            has_secrets,
+            has_peers_on_one_host: commit == "f8a49e1",
         }
     }
 
+    /// The running containers of each host, with the times of their starts.
     fn containers(&self) -> Vec<String> {
-        let list = "docker ps -q --filter label=com.docker.compose.project=shop | sort";
+        let list = "docker ps -q --filter label=com.docker.compose.project=shop | sort |
+            xargs -r docker inspect -f '{{.Name}} {{.Id}} {{.State.StartedAt}}'";
         self.hosts.iter().map(|host| host.run(list).stdout).collect()
     }
 
@@ -298,16 +283,18 @@ impl<'a> Shop<'a> {
         );
     }
 
-    /// Older servers can't leave keys out of a restore. The upgraded one has to do that for them.
-    fn restore_beside_older_servers(&self, upgraded: &Host) {
-        if !self.has_copies {
-            return;
-        }
-        upgraded.run("portolan snapshot save /srv/mixed.snap; portolan kv put later yes");
-        self.project.shell(&FILL_RING.replace("kv/a", "kv/later"));
+    /// Runs the first `up` of the upgraded cluster, and returns what it has printed.
+    fn deploy_unchanged(&self, containers: &[String]) -> Output {
+        let output = self.project.shell("compose up -d --wait");
+        self.assert_kept(containers);
 
-        upgraded.run("portolan snapshot restore /srv/mixed.snap && ! portolan kv get later");
-        self.prints(&OWN_KEY.replace("kv/a", "kv/later"), "kept");
+        if self.has_secrets {
+            self.project.shell("portolan secret ls | grep EARLIER");
+            self.project.shell("portolan ingress set | grep 'entry-hosts.* servers'");
+        } else {
+            self.project.shell("portolan ingress set | grep 'entry-hosts.* home'");
+        }
+        output
     }
 
     /// Follows the advice of `status`.

@@ -122,16 +122,13 @@ impl<'a> Story<'a> {
         assert_eq!(old_marks.len(), 2, "{old_marks:?}");
 
         for host in [h1, h2] {
-            assert_eq!(self.marks(), old_marks, "a server of 0.6.0 can't read other marks");
-            install(host);
             host.stop_agent();
-            host.restart_agent();
-            wait_for_cluster(host, 2, 2);
-            if std::ptr::eq(host, h1) {
-                self.shop
-                    .fails("portolan ingress dns prune shop.fleet.test", &["finish the upgrade"]);
-            }
+            install(host);
         }
+        for host in [h1, h2] {
+            host.restart_agent();
+        }
+        wait_for_cluster(h1, 2, 2);
 
         let is_migrated = |marks: &Vec<String>| matches!(&marks[..], [mark] if !mark.contains(&h1.address().to_string()) && !old_marks.contains(mark));
         wait_until("the marks are migrated", seconds(60), || self.marks(), is_migrated);
