@@ -28,6 +28,7 @@ services:
         port: 81
         path: /private
         forward_auth: {service: login, path: /oauth2/auth, login: /oauth2/sign_in, headers: [x-auth-request-user, X-Auth-Request-Email]}
+      - {host: app.test, tls: off, port: 81, path: /private/inner}
       - {host: app.test, tls: off, port: 81, path: /api, strip_path: true}
       - {host: app.test, tls: off, port: 82, path: /trusted, scheme: https, ca_secret: authority}
       - {host: app.test, tls: off, port: 82, path: /any, scheme: https, verify: false}
@@ -71,6 +72,7 @@ pub(super) fn only_a_login_gives_an_identity(visits: &Visits<'_>) {
         "-o /dev/null -w '%{{http_code}} %{{redirect_url}}' {FORGED} app.test/private/a"
     )));
     assert_eq!(answer.stdout.replace("%2F", "/"), format!("{sign_in}/private/a"));
+    visits.expect_status("app.test/private/inner", 302);
     visits.expect_status("app.test/api/../private", 302);
     visits.expect_status("'app.test/api/..;/private'", 400);
     visits.expect_status("app.test/private/..%2Fapi", 400);
@@ -83,6 +85,7 @@ pub(super) fn only_a_login_gives_an_identity(visits: &Visits<'_>) {
         "%{http_code} %header{user}",
         "200 ada|",
     );
+    visits.expect("-b JAR app.test/private/inner", "%{http_code} %header{user}", "200 ada|");
     visits.expect(&format!("{FORGED} app.test/api"), "%{http_code} %header{user}", "200 |");
 }
 

@@ -20,6 +20,8 @@ services:
     x-ingress:
       - {host: a.test, tls: off}
       - {host: a.test, tls: off, path: /admin, basic_auth: staff, headers: {X-Out: staff}}
+      - {host: a.test, tls: off, path: /admin/api}
+      - {host: a.test, tls: off, path: /admin/health, inherit: false}
       - {host: a.test, tls: off, path: /office, allow: ['${OFFICE:-192.0.2.0/24}']}
       - {host: a.test, tls: off, path: /cart, sticky: true}
       - {host: www.a.test, tls: off, redirect: a.test}
@@ -37,12 +39,16 @@ secrets: {staff: {file: staff}}
 const MIRROR: &str = r#"{"admin": {"disabled": true}, "apps": {"http": {"servers": {"a": {"listen": [":81"],
     "routes": [{"handle": [{"handler": "static_response", "body": "{http.request.body}", "headers": {
     "Content-Type": ["text/html"], "Copy": ["{system.hostname}"], "Got": ["{http.request.header.X-In}{http.request.header.X-Real-IP}"],
+    "User": ["{http.request.header.X-Forwarded-User}|{http.request.header.Authorization}"],
+    "Claims": ["{http.request.header.Forwarded}{http.request.header.CF-Connecting-IP}{http.request.header.X_Client_IP}"],
     "Visitor": ["{http.request.header.X-Forwarded-Proto} {http.request.header.X-Forwarded-For}"]}}]}]}}}}}"#;
 /// The user `ada` with the passwords `first` and `second`.
 const STAFF: [&str; 2] = [
     "ada:$2y$04$AVKCtCYkia7S0H2sX3jDaOkiQfKCiaTfJzboYzL8JnWkq6fRcPzo6",
     "ada:$2y$04$QiFRXBTupoCP2J8jEw7KMezCKJZSofmxWVWyi8ZXwZt8EsiGytcDa",
 ];
+const FORGED: &str = "-H 'X-Real-IP: 192.0.2.7' -H 'Forwarded: for=192.0.2.7' -H 'cf-connecting-ip: 192.0.2.7' \
+    -H 'X_Client_IP: 192.0.2.7' -H 'X-Forwarded-User: root'";
 const FORWARDED: &str = "-H 'X-Forwarded-For: 192.0.2.7' -H 'X-Forwarded-Proto: https'";
 
 pub(super) struct Visits<'a> {
@@ -115,6 +121,9 @@ impl Visits<'_> {
             ("a.test/administrator", 200),
             ("a.test/admin", 401),
             ("A.test//x/../%61dmin/y", 401),
+            ("a.test/admin/api/x", 401),
+            ("a.test/admin/health", 200),
+            ("a.test/admin/health/../x", 401),
             ("a.test/ADMIN", 400),
             ("'a.test/admin;x'", 400),
             ("a.test/admin/../x", 400),
@@ -134,6 +143,11 @@ impl Visits<'_> {
         self.expect("a.test/admin", "%{http_code} %header{x-out}", "401 staff");
         let own = format!("http {}", self.visitor.address());
         self.expect(&format!("{FORWARDED} a.test"), "%header{visitor}", &own);
+        let claims = "%{http_code} %header{user}%header{got}%header{claims}";
+        self.expect(&format!("{FORGED} a.test"), claims, "200 |");
+        self.expect(&format!("{FORGED} -u ada:{password} a.test/admin/api"), claims, "200 ada|");
+        self.expect(&format!("-u ada:{password} a.test"), claims, "200 |");
+        self.expect("-u eve:own a.test", claims, "200 |Basic ZXZlOm93bg==");
         let texts = r#"{env.PATH} \{file./portolan/boot} {"a": {}}||{env.PATH}"#;
         self.expect("a.test/headers", "%header{x-out}|%header{server}|%header{got}", texts);
         for (path, encoding) in [("", "gzip"), ("headers", "")] {
@@ -204,12 +218,11 @@ impl Visits<'_> {
             || self.site.shell("docker inspect -f '{{.State.StartedAt}}' $(docker ps -q)").stdout;
         let before = started();
         assert_eq!(self.site.shell("compose up -d --dry-run").stdout, "Nothing would change.");
-        let plan = self
-            .site
-            .shell("grep -v /admin compose.yaml >open.yaml; compose -f open.yaml up -d --dry-run");
+        let open = "grep -v /admin compose.yaml >open.yaml; compose -f open.yaml up -d --dry-run";
+        self.site.fails(open, &["--accept basic_auth"]);
+        let plan = self.site.shell(&format!("{open} --accept basic_auth"));
         assert!(
-            plan.contains("http://a.test/admin loses its basic_auth")
-                && plan.contains("x-ingress of web"),
+            plan.contains("basic_auth (http://a.test/admin") && plan.contains("x-ingress of web"),
             "{plan:?}"
         );
         self.site.write("staff", STAFF[1]);

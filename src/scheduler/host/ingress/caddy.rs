@@ -4,7 +4,11 @@
 //! of a request becomes a part of such a name only after a regular expression has accepted it. What happens
 //! to a request once its route is found is in `rules`.
 //!
+//! A running Caddy gets a change of this configuration only if `REVISION` in `setup` is raised.
+//!
 //! Caddy 2.6 can't retry a request with a body at a second replica, and uses one connection for all gRPC requests to a service.
+
+use std::collections::BTreeSet;
 
 use engines::proxy::{CLUSTER_HEADER, PROBE_ANSWER, PROBE_PATH, SETUP_HEADER};
 use fleet_types::ingress::SEGMENTS_MAX;
@@ -21,6 +25,22 @@ pub(super) const MOUNT: &str = "/portolan";
 const KEYS: &str = "127.0.0.1:2020";
 /// The limit of Go's HTTP server, which Caddy had up to 2.11.4.
 const HEADER_BYTES_MAX: u32 = 1 << 20;
+/// The headers in which proxies and CDNs name the visitor, as patterns that ignore case. Each has at most one hyphen.
+const ADDRESS_HEADERS: [&str; 13] = [
+    "*Forwarded*",
+    "*Real-IP",
+    "*Client-IP",
+    "*ClientIP",
+    "*Connecting-IP*",
+    "*External-Address",
+    "*Originating-IP",
+    "*Pseudo-IPv4",
+    "*Remote-Addr",
+    "*Remote-IP",
+    "*SocketIP",
+    "*User-IP",
+    "*Viewer-Address",
+];
 const HOST: &str = "{http.request.host}";
 /// Its group is what follows the first label.
 const HOST_PATTERN: &str = r"^[a-z0-9-]+((?:\.[a-z0-9-]+)*)$";
@@ -73,12 +93,17 @@ pub(super) fn was_https(setup: &Setup) -> Value {
     })
 }
 
-/// Caddy itself replaces only three headers of proxies. Until the proxies are named, the others may be from a real one.
-fn remove_forged_headers(setup: &Setup) -> Option<Value> {
-    let names = ["CF-Connecting-IP", "Forwarded", "True-Client-IP", "X-Forwarded-*", "X-Real-IP"];
+/// Many services believe these headers. Caddy itself replaces only `X-Forwarded-For`, `-Proto` and `-Host`, which it sets later.
+fn remove_forged_headers(setup: &Setup) -> Value {
+    // PHP and CGI read `X_Real_IP` as `X-Real-IP`, and an older Caddy passes such names on.
+    let spellings = ADDRESS_HEADERS.map(|name| ["-", "_", "."].map(|sign| name.replace('-', sign)));
+    let names: BTreeSet<_> = spellings.into_iter().flatten().collect();
     let remove = always(&json!({ "handler": "headers", "request": { "delete": names } }));
-    let is_stranger = not(&json!({ "remote_ip": { "ranges": setup.trusted } }));
-    (!setup.trusted.is_empty()).then(|| when(&is_stranger, &[remove]))
+
+    if setup.trusted.is_empty() {
+        return remove;
+    }
+    when(&not(&json!({ "remote_ip": { "ranges": setup.trusted } })), &[remove])
 }
 
 fn server(listen: &str, protocols: &[&str], mut routes: Vec<Value>) -> Value {
@@ -95,7 +120,7 @@ fn server(listen: &str, protocols: &[&str], mut routes: Vec<Value>) -> Value {
 /// `first` may answer in place of a route.
 fn public_server(setup: &Setup, listen: &str, protocols: &[&str], first: Option<Value>) -> Value {
     let handlers: Vec<_> =
-        first.into_iter().chain(remove_forged_headers(setup)).chain(rules::all(setup)).collect();
+        first.into_iter().chain([remove_forged_headers(setup)]).chain(rules::all(setup)).collect();
     let routes = vec![probe(setup), lower_case(), of_site(&[challenge(), route(&handlers)])];
     let mut server = server(listen, protocols, routes);
     if setup.has_access_log {

@@ -3,7 +3,7 @@
 //! Each request gets its own connection to a replica. If that connection can't be opened within 0.75 s, Caddy tries again for 8 s, and
 //! then answers with status 502.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -44,6 +44,7 @@ pub(super) fn all(setup: &Setup) -> Vec<Value> {
         }
     }
     routes.extend(protected_paths.iter().map(|(site, paths)| refuse_dot_segments(site, paths)));
+    routes.extend(protected_paths.keys().filter_map(|site| hide_stray_passwords(setup, site)));
 
     for (site, names) in &setup.identity_headers {
         routes.push(login::remove_forged_identity(site, names));
@@ -93,9 +94,10 @@ fn steps(setup: &Setup, rule: &Rule) -> Vec<Value> {
         let matcher = if setup.is_recent { "client_ip" } else { "remote_ip" };
         steps.push(when(&not(&json!({ matcher: { "ranges": allow } })), &[status(403)]));
     }
-    steps.extend(
-        rule.users.iter().flat_map(|users| [forget_unknown_user(users), authenticate(users)]),
-    );
+    if let Some(users) = &rule.users {
+        steps.extend([forget_unknown_user(users), authenticate(users)]);
+        steps.extend(hide_password());
+    }
     if let Some(service) = &rule.options.forward_auth {
         steps.extend(login::steps(setup, rule, service, proxy(setup, &Headers::new())));
     }
@@ -157,7 +159,35 @@ fn use_tls(proxy: &mut Value, tls: &ServiceTls) {
 /// For an unknown user, Caddy compares with a hash that takes a second of processor time. So anybody could stall
 /// an entry host. A request without credentials is refused at once.
 fn forget_unknown_user(users: &Users) -> Value {
-    let beginnings = users.0.keys().map(|name| {
+    when(&not(&names_user(users.0.keys())), &[remove_credentials()])
+}
+
+/// A browser also sends a password to paths that haven't asked for it. So the routes of a site without `basic_auth` lose the
+/// credentials that name one of the site's users. `None` if it has no users.
+fn hide_stray_passwords(setup: &Setup, site: &str) -> Option<Value> {
+    let (mut paths, mut names) = (Vec::new(), BTreeSet::new());
+    for rule in setup.rules.iter().filter(|rule| rule.site == site) {
+        if let Some(users) = &rule.users {
+            paths.push(format!("{}/", rule.path));
+            names.extend(users.0.keys());
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+
+    let remove = when(&names_user(names.into_iter()), &[remove_credentials()]);
+    let has_no_users = not(&json!({ "vars": { PATH: paths } }));
+    Some(when(&equals(SITE, site), &[when(&has_no_users, &[remove])]))
+}
+
+fn remove_credentials() -> Value {
+    always(&json!({ "handler": "headers", "request": { "delete": ["Authorization"] } }))
+}
+
+/// Matches a request whose credentials have one of these names, with any password.
+fn names_user<'a>(names: impl Iterator<Item = &'a String>) -> Value {
+    let beginnings = names.map(|name| {
         // The last character of `NAME:` in base64 may have up to four bits of the password.
         let encode =
             |bits: u8| BASE64_STANDARD.encode([name.as_bytes(), &[b':', bits << 4]].concat());
@@ -166,18 +196,20 @@ fn forget_unknown_user(users: &Users) -> Value {
         format!(r"\Q{:.fixed$}\E[{last}]", encode(0))
     });
     let pattern = format!("^(?i:basic) (?:{})", beginnings.collect::<Vec<_>>().join("|"));
-    let remove = json!({ "handler": "headers", "request": { "delete": ["Authorization"] } });
     // This placeholder begins with the first of several such headers, which is the one that counts.
-    when(
-        &not(&capture("user", "{http.request.header.Authorization}", &pattern)),
-        &[always(&remove)],
-    )
+    capture("user", "{http.request.header.Authorization}", &pattern)
 }
 
 fn authenticate(users: &Users) -> Value {
     let accounts = users.0.iter().map(|(name, hash)| json!({ "username": name, "password": hash }));
     let basic = json!({ "accounts": accounts.collect::<Value>(), "hash_cache": {} });
     always(&json!({ "handler": "authentication", "providers": { "http_basic": basic } }))
+}
+
+/// A service could log the password, or use it at another route with the same users. It gets only the user's name.
+fn hide_password() -> [Value; 2] {
+    let request = json!({ "set": { "X-Forwarded-User": ["{http.auth.user.id}"] } });
+    [remove_credentials(), always(&json!({ "handler": "headers", "request": request }))]
 }
 
 fn changes(headers: &Headers) -> Value {

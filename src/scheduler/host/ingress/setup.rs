@@ -14,6 +14,10 @@ const RECENT: [u32; 2] = [2, 11];
 /// The first version that by default refuses headers of over 16 KiB, and ends streams that pause for a minute.
 const STRICT: [u32; 3] = [2, 11, 5];
 
+/// Raising this reloads each Caddy once after the upgrade, which closes its idle connections. So only a change of the
+/// configuration that can't wait for Caddy's next start raises it, such as a fix for security.
+const REVISION: u32 = 1;
+
 /// What this host knows of its Caddy.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Local {
@@ -76,12 +80,9 @@ impl Setup {
         }
     }
 
-    /// What a Caddy with this setup reports. It is empty if the configuration of an earlier release will do,
-    /// so that an upgrade disturbs no connection.
+    /// What a Caddy with this setup reports.
     pub(super) fn id(&self) -> String {
-        let has_settings = self.compresses || self.has_access_log || !self.trusted.is_empty();
-        let is_plain = !has_settings && !self.has_strict_defaults && self.rules.is_empty();
-        if is_plain { String::new() } else { digest(self) }
+        format!("{REVISION}-{}", digest(self))
     }
 
     /// Whether this Caddy would mistake a trusted proxy for the visitor whose address the rule checks.
@@ -187,8 +188,15 @@ mod tests {
             Setup::new(&Entry { routes, ..Entry::default() }, &BTreeMap::new(), &Local::default())
                 .id()
         };
-        assert_eq!(id(80, false), "");
-        assert_ne!(id(80, true), "");
+        assert_eq!(id(80, false), id(81, false));
+        assert_ne!(id(80, true), id(80, false));
         assert_eq!(id(80, true), id(81, true));
+    }
+
+    #[test]
+    fn the_caddy_of_a_release_that_passes_forged_headers_is_reloaded() {
+        // Up to 0.7.0, Caddy reports the digest, or nothing if there are neither options nor settings.
+        let setup = Setup::default();
+        assert!(![String::new(), digest(&setup)].contains(&setup.id()));
     }
 }

@@ -46,10 +46,7 @@ pub fn lost_protections<'a>(
 
 impl Route {
     /// The key that protects this route, if its requests are served without it by the routes that follow.
-    pub fn lost_protection<'a>(
-        &self,
-        next: impl Iterator<Item = &'a Self>,
-    ) -> Option<&'static str> {
+    fn lost_protection<'a>(&self, next: impl Iterator<Item = &'a Self>) -> Option<&'static str> {
         let covering = next.filter(|route| route.host == self.host && route.covers(&self.path));
         let new = &covering.max_by_key(|route| route.path.len())?.options;
 
