@@ -29,8 +29,8 @@ pub fn reach_warnings(state: &State, name: &str, after: &Project) -> Vec<String>
             names.extend(added);
         }
 
-        let had_idle = old.is_some_and(|(project, old)| has_idle_replicas(state, project, old));
-        if has_idle_replicas(state, after, new) && !had_idle {
+        let had_idle = old.is_some_and(|(_, old)| has_idle_replicas(old));
+        if has_idle_replicas(new) && !had_idle {
             warnings.push(port_warning(service, new));
         }
     }
@@ -69,15 +69,10 @@ fn virtual_names<'a>(state: &State, project: &Project, service: &'a Service) -> 
 }
 
 /// Whether a published address leads to only one of several replicas.
-fn has_idle_replicas(state: &State, project: &Project, service: &Service) -> bool {
-    let Service { reach, placement, .. } = service;
-    if !has_several_replicas(service) || reach.ports.is_empty() || reach.balances_ports {
-        return false;
-    }
-
-    // A home host without a replica forwards to all of them.
-    let mut constraints = placement.constraints.iter();
-    reach.is_on_all_hosts || constraints.all(|constraint| state.meets(&project.home, constraint))
+fn has_idle_replicas(service: &Service) -> bool {
+    has_several_replicas(service)
+        && !service.reach.ports.is_empty()
+        && !service.reach.balances_ports
 }
 
 fn name_warning(names: &BTreeSet<&str>) -> String {
@@ -204,7 +199,7 @@ mod tests {
             (&Value::Null, &balanced, None),
             (&Value::Null, &json!({"ports": ports, "replicas": 1}), None),
             (&Value::Null, &json!({"ports": ports, "primary": {}}), None),
-            (&Value::Null, &json!({"ports": ports, "placement": away}), None),
+            (&Value::Null, &json!({"ports": ports, "placement": away}), Some("balanced")),
         ] {
             let all = warnings(before, after);
             let advice =

@@ -354,11 +354,12 @@ impl Harmed<'_> {
     fn of_ports(&self, copies: Copies) -> Option<Effect> {
         let reach = &self.service.1.reach;
         let runs = copies.here + copies.elsewhere > 0;
-        let is_entrance = self.project.1.home == self.host && !reach.is_on_all_hosts;
+        let is_entrance = !reach.is_on_all_hosts
+            && self.state.keeps_ports_open(self.host, self.project.1, self.service.1);
         let text = format!("loses its published ports at {}, its home host", self.host);
         let value = if reach.balances_ports { "[all, balanced]" } else { "all" };
         let advice = format!("x-publish: {value}, and clients that know several hosts");
-        (runs && is_entrance && !reach.ports.is_empty()).then(|| {
+        (runs && is_entrance).then(|| {
             let remedy = self.are_ports_free().then_some(advice.as_str());
             self.effect(Harm::Stops, Target::Ports, &text, remedy)
         })

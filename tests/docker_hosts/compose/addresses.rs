@@ -33,7 +33,12 @@ services:
   admin:
     <<: *server
     ports: ['8082:80', {target: 80, published: 8083, mode: host}]
+    x-publish: all
     deploy: {placement: {constraints: [node.hostname == h3]}}
+  private:
+    <<: *server
+    ports: ['8084:80']
+    deploy: {placement: {constraints: [node.labels.public != yes, node.hostname != h2]}}
   client: {image: 'box:1', command: sleep 1000, init: true, deploy: {mode: global, endpoint_mode: dnsrr}}
 ";
 /// Sends requests one after another until the file `/stop` exists, and prints when each began and how it ended.
@@ -76,9 +81,11 @@ fn a_service_keeps_its_address_and_its_ports() {
     let all = hosts.all();
     start_cluster(&all.each_ref(), 3);
     let shop = Project::new(&all[0], "shop", SHOP);
+    all[0].wait_for_success("portolan node label h1 public=yes", seconds(30));
     let up = shop.shell("compose up -d --wait");
     all[2].run("docker run -d --name other -p 8081:80 box:1 httpd -f");
     assert!(up.contains(&format!("{}:8082->80", all[0].address())), "{up:?}");
+    assert!(up.contains(&format!("{}:8084->80", all[2].address())), "{up:?}");
     assert!(up.contains("use tasks.front, tasks.web or"), "{up:?}");
     assert!(up.contains("\"x-publish: [all, balanced]\" uses all of them"), "{up:?}");
     let address = names_lead_to_one_address(all);
@@ -108,7 +115,7 @@ fn a_service_keeps_its_address_and_its_ports() {
     assert_eq!(resolve(&all[0], "client", "web"), [address].into());
 
     shop.shell(
-        "sed -i '/ports:/d; /x-publish/d' compose.yaml; compose up -d --no-deps -t 0 front admin",
+        "sed -i '/ports:/d; /x-publish/d' compose.yaml; compose up -d --no-deps -t 0 front admin private",
     );
     for host in all {
         host.wait_for_success("! iptables -S FORWARD | grep portolan", seconds(10));
@@ -152,7 +159,7 @@ fn names_lead_to_one_address(all: &[Host; 3]) -> String {
 
 fn ports_stay_open(shop: &Project<'_>, all: &[Host; 3]) {
     let ask = |host: &Host, port: u16| format!("curl -fsm5 {}:{port}/cgi-bin/who", host.address());
-    for (from, to, port) in [(1, 0, 8082), (0, 0, 8082), (1, 2, 8080), (2, 2, 8080)] {
+    for (from, to, port) in [(1, 0, 8082), (0, 0, 8082), (1, 2, 8080), (2, 2, 8080), (0, 2, 8084)] {
         all[from].wait_for_success(&ask(&all[to], port), seconds(10));
     }
     let seen = all[1].run(&ask(&all[0], 8080)).stdout;
@@ -163,10 +170,14 @@ fn ports_stay_open(shop: &Project<'_>, all: &[Host; 3]) {
     let problem =
         "front of shop is not published on h3: port 8081/tcp is in use by another program";
     all[0].wait_for_text("portolan status", problem, seconds(10));
-    for (to, port) in [(1, 8082), (0, 8083), (2, 8081)] {
+    for (to, port) in [(0, 8084), (1, 8084), (0, 8083), (2, 8081)] {
         assert!(!all[1].try_run(&ask(&all[to], port)).succeeded(), "{port}");
     }
     all[2].run("docker rm -f other");
+
+    // The home host opens a port as soon as the constraints allow the service there.
+    shop.shell("portolan node label h1 public=no");
+    all[1].wait_for_success(&ask(&all[0], 8084), seconds(30));
 
     // The home host's own copy has to stop before its replacement starts.
     let load = format!(

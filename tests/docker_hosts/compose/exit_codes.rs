@@ -19,6 +19,7 @@ services:
     init: true
     command: httpd -f
     ports: ['${PORT:-8080}:80']
+    x-publish: ${PUBLISH:-all}
     deploy: {placement: {constraints: ['node.hostname == ${ON:-h2}']}}
 ";
 const NAMED: &str = "
@@ -109,7 +110,7 @@ fn fail_a_migration(app: &Project<'_>) {
 
 /// The copies run on h2, so Docker doesn't notice what has their ports on the home host.
 fn take_a_port(app: &Project<'_>) {
-    app.shell("ON=h1 compose -p first up -d; docker run -d -p 8081:80 box:1 httpd -f");
+    app.shell("ON=h1 PUBLISH=home compose -p first up -d; docker run -d -p 8081:80 box:1 httpd -f");
     let closed = "Error: web is not published on h1: port";
     app.fails("compose up -d", &[closed, "8080/tcp belongs to web of project first"]);
     app.shell("compose -p first stop; compose up -d");

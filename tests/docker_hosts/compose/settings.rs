@@ -16,6 +16,7 @@ services:
   far:
     <<: *server
     ports: ['${FAR-0.0.0.0:}7003:80']
+    x-publish: all
     deploy: {placement: {constraints: [node.hostname == h2]}}
     configs: [{source: private, uid: '70', gid: '71', mode: 0400}]
 configs:

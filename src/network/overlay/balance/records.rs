@@ -67,6 +67,11 @@ pub struct PortRecord {
     pub is_balanced: bool,
 }
 
+impl PortRecord {
+    /// The `host` of ports that are open only where a replica runs. No host has this name, so every release understands it.
+    pub const NO_HOST: &str = "";
+}
+
 /// How much a copy that runs wants new connections. The best state comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

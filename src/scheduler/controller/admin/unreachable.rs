@@ -11,8 +11,7 @@ pub(crate) fn unreachable(state: &State, name: &str, project: &Project) -> Unrea
     {
         let (id, reach) = (service_id(name, service), &record.reach);
         let hosts = state.hosts.iter().filter(|(host, _)| {
-            (reach.is_on_all_hosts || **host == project.home)
-                && state.standing(host) == Standing::Up
+            state.keeps_ports_open(host, project, record) && state.standing(host) == Standing::Up
         });
         for (host, reported) in hosts {
             let is_checked = reported

@@ -70,7 +70,7 @@ fn add_ports(state: &State, view: &mut ProjectView) {
         if *name == view.project.home {
             let services = view.project.services.iter();
             let open = services.filter(|(name, service)| {
-                !service.reach.ports.is_empty()
+                state.keeps_ports_open(&view.project.home, &view.project, service)
                     && !host.closed_ports.contains_key(&overlay::service_id(&view.name, name))
             });
             view.entrances = open.map(|(name, _)| (name.clone(), host.address.clone())).collect();

@@ -1,13 +1,13 @@
 //! Keeps the addresses and the published ports of services equal to the projects.
 //!
 //! The leader does this before it plans a changed project, so an address exists before any container
-//! that could ask for it. It reads only the records of the projects, so a rollback needs no call.
+//! that could ask for it. It reads only the records of the projects and their home hosts, so a rollback needs no call.
 
 use std::collections::BTreeMap;
 
 use base::model::{Index, Unavailable};
 use client::Operation;
-use fleet_types::{Goal, Project, keys};
+use fleet_types::{Goal, Project, State, keys};
 use overlay::{
     Directory, DirectoryError, PortRecord, WantedService, WantedServices, replicas_id, service_id,
 };
@@ -16,8 +16,30 @@ use super::mirror::Mirror;
 
 pub(super) struct Addresses {
     directory: Option<Directory>,
-    /// The version of each project whose services the store has. `None` before the first round.
-    stored: Option<BTreeMap<String, Index>>,
+    /// The source of each project whose services the store has. `None` before the first round.
+    stored: Option<BTreeMap<String, Source>>,
+}
+
+/// All that the addresses and the ports of a project depend on.
+#[derive(PartialEq, Eq)]
+struct Source {
+    version: Index,
+    /// For each service, whether the home host has its ports. That changes with the host's labels and role.
+    are_open_at_home: Vec<bool>,
+}
+
+impl Source {
+    /// `None` if there is no such project.
+    fn of(mirror: &Mirror, name: &str) -> Option<Self> {
+        let project = mirror.state.projects.get(name)?;
+        let services = project.services.values();
+        Some(Self {
+            version: mirror.version(&format!("{}{name}", keys::PROJECT)),
+            are_open_at_home: services
+                .map(|service| mirror.state.keeps_ports_open(&project.home, project, service))
+                .collect(),
+        })
+    }
 }
 
 impl Addresses {
@@ -25,7 +47,7 @@ impl Addresses {
         Self { directory, stored: None }
     }
 
-    /// Costs nothing unless the record of a project has changed.
+    /// Asks the store only if the source of a project has changed.
     pub(super) async fn keep(
         &mut self,
         mirror: &Mirror,
@@ -33,18 +55,14 @@ impl Addresses {
     ) -> Result<(), Unavailable> {
         let Some(directory) = &self.directory else { return Ok(()) };
         let state = &mirror.state;
-        let version = |name: &String| mirror.version(&format!("{}{name}", keys::PROJECT));
         let is_current = self.stored.as_ref().is_some_and(|stored| {
-            mirror
-                .dirty
-                .iter()
-                .all(|project| stored.get(project).copied().unwrap_or(Index(0)) == version(project))
+            mirror.dirty.iter().all(|name| stored.get(name) == Source::of(mirror, name).as_ref())
         });
         // The services of an unreadable project would lose their addresses.
         if is_current || !state.unreadable.is_empty() {
             return Ok(());
         }
-        let missing = match directory.keep_services(&wanted(&state.projects), guard).await {
+        let missing = match directory.keep_services(&wanted(state), guard).await {
             Ok(missing) => missing,
             Err(DirectoryError::Unavailable(error)) => return Err(error),
             Err(DirectoryError::Refused(why)) => {
@@ -59,14 +77,16 @@ impl Addresses {
             project.taken_over.is_some() && own.any(|(name, _)| missing.contains(name))
         };
         let complete = state.projects.iter().filter(|(_, project)| !waits(project));
-        self.stored = Some(complete.map(|(name, _)| (name.clone(), version(name))).collect());
+        let sources =
+            complete.filter_map(|(name, _)| Some((name.clone(), Source::of(mirror, name)?)));
+        self.stored = Some(sources.collect());
         Ok(())
     }
 }
 
-fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
+fn wanted(state: &State) -> WantedServices {
     let mut wanted = WantedServices::default();
-    for (project_name, project) in projects {
+    for (project_name, project) in &state.projects {
         for (name, service) in
             project.services.iter().filter(|(_, service)| service.one_off_of.is_none())
         {
@@ -91,7 +111,14 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
             }
             // A stopped service leaves its ports to others, as under Docker Compose.
             if !reach.ports.is_empty() && !project.is_ending && service.goal != Goal::Stopped {
-                let host = (!reach.is_on_all_hosts).then(|| project.home.clone());
+                let host = if reach.is_on_all_hosts {
+                    None
+                } else if state.keeps_ports_open(&project.home, project, service) {
+                    Some(project.home.clone())
+                } else {
+                    // The hosts of the replicas still need the record, to balance and to find a primary.
+                    Some(PortRecord::NO_HOST.to_owned())
+                };
                 let ports = reach.ports.clone();
                 let record = PortRecord { ports, host, is_balanced: reach.balances_ports };
                 wanted.ports.insert(id, record);
@@ -99,4 +126,35 @@ fn wanted(projects: &BTreeMap<String, Project>) -> WantedServices {
         }
     }
     wanted
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::{Host, HostSettings};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_home_host_has_a_port_only_if_the_service_may_run_there() {
+        let private = json!({"attribute": {"label": "zone"}, "is_equal": true, "value": "private"});
+        for (zone, is_on_all_hosts, expected) in [
+            ("private", false, Some("h1")),
+            ("public", false, Some(PortRecord::NO_HOST)),
+            ("public", true, None),
+        ] {
+            let reach = json!({"ports": [["tcp", 5432]], "is_on_all_hosts": is_on_all_hosts});
+            let db = json!({"reach": reach, "placement": {"constraints": [private]}});
+            let project = json!({"home": "h1", "services": {"db": db}});
+            let labels = [("zone".to_owned(), zone.to_owned())].into();
+
+            let mut state = State::default();
+            state.projects.insert("p".to_owned(), serde_json::from_value(project).unwrap());
+            state.hosts.insert("h1".to_owned(), Host::default());
+            state
+                .settings
+                .insert("h1".to_owned(), HostSettings { labels, ..HostSettings::default() });
+            assert_eq!(wanted(&state).ports[&service_id("p", "db")].host.as_deref(), expected);
+        }
+    }
 }

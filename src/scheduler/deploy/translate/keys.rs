@@ -92,7 +92,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("platform", "selects the image variant, and limits the service to matching hosts"),
     (
         "ports",
-        "published on each replica's host; fixed host ports are also published on the home host",
+        "published on each replica's host; fixed ports also on the home host, if the constraints allow it",
     ),
     ("post_start", "runs in the container after Portolan starts it"),
     ("pre_start", "runs once before a version starts; see [Hooks](#hooks)"),

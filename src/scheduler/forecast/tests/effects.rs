@@ -89,6 +89,13 @@ fn ports_on_all_hosts_stay_balanced_and_are_not_advised_if_another_project_has_t
 }
 
 #[test]
+fn a_home_host_that_the_constraints_exclude_has_no_port_to_lose() {
+    let reach = json!({"ports": [["tcp", 8080]]});
+    let (mut fleet, _) = deployed(&json!({"reach": reach, "placement": {"constraints": on("h2")}}));
+    assert!(effects(&mut fleet, "h1", true).is_empty());
+}
+
+#[test]
 fn without_a_quorum_or_without_room_nothing_is_replaced() {
     let (mut fleet, host) = deployed(&json!({}));
     assert_eq!(effects(&mut fleet, &host, false), ["outage: "]);

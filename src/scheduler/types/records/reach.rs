@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use netspec::HostPort;
 use serde::{Deserialize, Serialize};
 
-use super::project::Network;
+use super::project::{Network, Project, Service};
+use crate::state::State;
 
 /// The names, addresses and ports of a service as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +17,7 @@ pub struct Reach {
     pub networks: BTreeMap<String, Presence>,
     /// Whether its names lead to its copies (`endpoint_mode: dnsrr`).
     pub is_dnsrr: bool,
-    /// The published ports that the home host has, wherever the copies run.
+    /// The published ports that a host can have without a replica. [`State::keeps_ports_open`] says which hosts do.
     pub ports: BTreeSet<HostPort>,
     /// Whether every host has these ports (`x-publish: all`).
     pub is_on_all_hosts: bool,
@@ -29,6 +30,21 @@ impl Reach {
     /// Whether the service asks for a virtual address in the network in which it has this `presence`.
     pub fn wants_address(&self, presence: &Presence) -> bool {
         !self.is_dnsrr && presence.fixed.is_empty()
+    }
+}
+
+impl State {
+    /// Whether a host has the ports of a service, wherever the replicas run. The home host has them only if the service may run
+    /// there, because constraints also keep a private service off a public host. `x-publish: all` asks for every host.
+    pub fn keeps_ports_open(&self, host: &str, project: &Project, service: &Service) -> bool {
+        let Service { reach, placement, .. } = service;
+        if reach.ports.is_empty() {
+            return false;
+        }
+
+        let mut constraints = placement.constraints.iter();
+        reach.is_on_all_hosts
+            || host == project.home && constraints.all(|constraint| self.meets(host, constraint))
     }
 }
 
