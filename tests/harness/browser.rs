@@ -17,9 +17,10 @@ use super::{setting, skip};
 /// The name under which WebDriver returns an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 const LIMIT: Duration = Duration::from_mins(1);
-/// The browser talks to nothing but the pages of the test.
-const FLAGS: [&str; 8] = [
+/// The browser talks to nothing but the pages of the test. Back loads a page again, as it does after a few minutes.
+const FLAGS: [&str; 9] = [
     "--headless",
+    "--disable-features=BackForwardCache",
     "--disable-gpu",
     "--disable-quic",
     "--disable-background-networking",
@@ -141,6 +142,12 @@ impl Browser {
 
     pub(crate) fn open(&self, url: &str) {
         self.post("/url", &json!({"url": url}));
+    }
+
+    /// Presses the Back button.
+    pub(crate) fn back(&self) -> &Self {
+        self.post("/back", &json!({}));
+        self
     }
 
     /// What a person can read.

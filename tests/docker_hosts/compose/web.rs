@@ -105,6 +105,13 @@ fn change_keys(browser: &Browser, web: &Web, host: &Host) {
             look.name
         ));
     }
+
+    // Back must not bring an old text into a form that has the key's new index.
+    browser.click("Edit").fill("Value", "stale").click("Save").see("Index of the last change");
+    host.run("portolan kv put config/shop/limits newer");
+    browser.back().click("Save").see("Index of the last change");
+    assert_eq!(host.run("portolan kv get config/shop/limits").stdout, "newer");
+
     browser.click("Edit").see("Value");
     host.run("portolan kv put config/shop/limits theirs");
     browser.fill("Value", r#"{"cart":60,"currencies":["EUR","USD"]}"#).click("Save");
