@@ -47,7 +47,7 @@ pub(crate) struct Create {
     /// Name of the datacenter; by default dc1, or the name in the backup. Clusters that you will link need different names.
     #[arg(long, value_name = "name")]
     datacenter: Option<String>,
-    /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.
+    /// Encrypt the traffic of containers between hosts, which is the default. A kernel without WireGuard needs `--traffic=false`.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with = "restore")]
     traffic: Option<bool>,
     /// Rebuild a cluster whose hosts are all gone, with its services, from its target for backups.
@@ -59,7 +59,7 @@ pub(crate) struct Create {
     /// The history to restore, if several clusters have made backups at the target.
     #[arg(long, value_name = "number", requires = "restore")]
     history: Option<u32>,
-    /// Only try the restore: write nothing to the target, and have no alerts, new certificates, links or runs of x-cron.
+    /// Only try the restore: the cluster writes nothing outside of its own machines, and its containers reach only each other.
     #[arg(long, requires = "restore")]
     drill: bool,
     #[command(flatten)]
@@ -189,6 +189,8 @@ impl Create {
         let text = format!("{},{name},{}", shown(&reach), random_key()?);
         let mut token: ClusterToken = text.parse()?;
         token.other_addresses = reach.addresses().skip(1).collect();
+        // A restore brings the setting of its backup.
+        token.needs_wireguard = self.restore.is_none() && self.traffic != Some(false);
         let authority = random_secret();
         let fingerprint = Authority::new(&authority).fingerprint();
         token.invitation = Some(Invitation { authority: fingerprint, secret: random_secret() });
@@ -363,6 +365,8 @@ mod tests {
 
     use crate::table::COMMANDS;
 
+    /// The kernel may lack WireGuard.
+    const PLAIN: &str = "-traffic=false";
     const TOKEN: &str = "10.99.0.1,dc1,WbL6oaTPom+7RG7Q/INbJWKy09OLar/Hf2SuOAdoQE4=";
 
     #[test]
@@ -370,8 +374,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let folder = format!("-config-dir={}", dir.path().display());
         std::fs::write(dir.path().join("a.hcl"), "data_dir = \"/x\"\nnode_name = \"n\"").unwrap();
-        let flags = [folder.as_str(), "-no-start", "-bind=127.0.0.1"];
-        let create = ["cluster", "create", flags[0], flags[1], flags[2], "-datacenter=north"];
+        let flags = [folder.as_str(), "-no-start", "-bind=127.0.0.1", PLAIN];
+        let create =
+            ["cluster", "create", flags[0], flags[1], flags[2], "-datacenter=north", PLAIN];
         let (code, first) = COMMANDS.run_alone(&create);
         assert_eq!(code, 0, "{first}");
         let file = dir.path().join("cluster.hcl");
@@ -419,8 +424,14 @@ mod tests {
             (format!("-config-dir={}", dir.path().display()), dir.path().join("d"));
         let text = format!("data_dir = \"{}\"\nnode_name = \"n\"", data.display());
         std::fs::write(dir.path().join("a.hcl"), text).unwrap();
-        let (code, text) =
-            COMMANDS.run_alone(&["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1"]);
+        let (code, text) = COMMANDS.run_alone(&[
+            "cluster",
+            "create",
+            &folder,
+            "-no-start",
+            "-bind=127.0.0.1",
+            PLAIN,
+        ]);
         assert_eq!(code, 0, "{text}");
         let first = Config::load(std::slice::from_ref(&folder)).unwrap().encrypt.key.unwrap();
         let (_, text) = COMMANDS.run_alone(&["cluster", "token", &folder]);
