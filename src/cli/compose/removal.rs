@@ -1,11 +1,14 @@
 //! Removes some services and volumes of a project that stays, as a step of a longer command.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use anyhow::{Result, bail};
 use bollard::query_parameters::RemoveVolumeOptions;
 use cli_base::console::{Console, DONE};
+use cli_fleet::volume::forget_removed;
 use deploy::{ChangeRequest, Fleet};
+use engines::volumes::{Remote, Request};
 use engines::{Engines as _, found};
 use fleet_types::api::{Change, FleetView};
 
@@ -49,6 +52,31 @@ impl Steps<'_> {
         self.take(Change::Remove { services, volumes }, console).await
     }
 
+    /// Removes an unused named volume of the project, and keeps its data as old data.
+    pub(super) async fn set_volume_aside(
+        &self,
+        hosts: &FleetView,
+        name: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        for host in hosts_of_volume(hosts, self.project, name) {
+            let remote = Remote::new(Arc::new(self.fleet.clone()), host);
+            remote.ask::<()>(&Request::SetAside(name.to_owned())).await?;
+            self.invocation.report(&format!("Volume {name}"), "Removed", console)?;
+            let text = format_args!(
+                "any data of {name} stays on {host} as {name}.old-TIME, until \"portolan volume rm\" deletes it"
+            );
+            self.invocation.warn(text, console)?;
+        }
+        self.forget_volume(name).await;
+        Ok(())
+    }
+
+    /// Lets the next users of a removed volume start empty. If this fails, they wait, and `status` names the command for it.
+    async fn forget_volume(&self, name: &str) {
+        drop(async { forget_removed(&self.invocation.bound_target()?, name).await }.await);
+    }
+
     /// Deletes a named volume of the project, unless a container uses it.
     pub(super) async fn delete_volume(
         &self,
@@ -76,6 +104,7 @@ impl Steps<'_> {
                     continue;
                 }
                 deleted.map_err(engine_error)?;
+                self.forget_volume(name).await;
             }
             self.invocation.report(&format!("Volume {name}"), "Removed", console)?;
         }

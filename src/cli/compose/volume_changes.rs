@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use bollard::models::Volume;
 use deploy::FleetSnapshot;
 use engines::Engines as _;
+use engines::volumes::is_unprunable;
 use fleet_types::Placeholders;
 use fleet_types::api::Deployment;
 use fleet_types::labels::{COMPOSE_HASH, COMPOSE_PROJECT, DECLARED, LABELS_DECLARED};
@@ -27,6 +28,18 @@ pub(super) struct Difference {
     /// What the volume has, in words.
     pub(super) what: &'static str,
     pub(super) consent: Consent,
+    pub(super) fate: Fate,
+}
+
+/// What becomes of the data of a volume that is created anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// It stays on its host as old data.
+    OldData,
+    /// It stays on the device or the file server that the volume only mounts.
+    Untouched,
+    /// Docker deletes it, or a plugin may.
+    Lost,
 }
 
 /// A volume that differs from its definition.
@@ -36,7 +49,7 @@ pub(super) struct Differing {
     pub(super) present: NamedVolume,
 }
 
-/// What lets `up` delete a volume that differs.
+/// What lets `up` create a volume anew that differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Consent {
     /// Nothing does.
@@ -76,17 +89,22 @@ pub(super) async fn differing_volumes(
 
     let calls = futures::stream::iter(places).map(|(host, name, wanted, kind)| async move {
         let engine = snapshot.fleet.connect(host).await.ok()?;
-        let found = engine.inspect_volume(&name).await.ok()?;
-        let difference = compare(&found, wanted, kind)?;
+        let mut found = engine.inspect_volume(&name).await.ok()?;
+        forget_protection(&mut found, wanted);
+        let difference = compare(&found, wanted, kind, !fleet.is_confined)?;
         Some((name, Differing { difference, present: present_definition(&found, wanted, kind) }))
     });
     let found = Box::pin(calls.buffered(CALLS_MAX).collect::<Vec<_>>()).await;
 
     let mut differences = BTreeMap::new();
     for (name, differing) in found.into_iter().flatten() {
-        let consent = differing.difference.consent;
+        let Difference { consent, fate, .. } = differing.difference;
         let known: &mut Differing = differences.entry(name).or_insert(differing);
         known.difference.consent = known.difference.consent.min(consent);
+        // One question is about the volumes of all hosts.
+        if known.difference.fate != fate {
+            known.difference.consent = Consent::Never;
+        }
     }
     differences
 }
@@ -123,11 +141,36 @@ fn is_in_standby(record: &Standby, volume: &str) -> bool {
         || record.conversion.as_ref().is_some_and(|conversion| conversion.parts.contains(&part))
 }
 
-fn compare(found: &Volume, wanted: &NamedVolume, kind: Kind) -> Option<Difference> {
+/// Takes away the option with which a host has protected the volume from prunes. It is no part of the definition.
+fn forget_protection(found: &mut Volume, wanted: &NamedVolume) {
+    if is_unprunable(&found.options) && !has_entries(&found.options, &wanted.options, true) {
+        found.options.clear();
+    }
+}
+
+/// A token for some projects can't ask a host to keep old data, which is what `keeps_old_data` says.
+fn fate_of(found: &Volume, keeps_old_data: bool) -> Fate {
+    if found.driver != "local" {
+        Fate::Lost
+    } else if found.options.contains_key("device") {
+        Fate::Untouched
+    } else if keeps_old_data && (found.options.is_empty() || is_unprunable(&found.options)) {
+        Fate::OldData
+    } else {
+        Fate::Lost
+    }
+}
+
+fn compare(
+    found: &Volume,
+    wanted: &NamedVolume,
+    kind: Kind,
+    keeps_old_data: bool,
+) -> Option<Difference> {
     let is_own = found.labels.get(COMPOSE_PROJECT) == wanted.labels.get(COMPOSE_PROJECT);
     // As in Docker Compose, `--yes` spares a volume of which nobody knows what its definition was.
-    let is_declared =
-        is_own && [COMPOSE_HASH, DECLARED].iter().any(|key| found.labels.contains_key(*key));
+    let marks = [COMPOSE_HASH, DECLARED, LABELS_DECLARED];
+    let is_declared = is_own && marks.iter().any(|key| found.labels.contains_key(*key));
 
     // A volume that was created by hand may have more than the file asks for.
     let driver = if wanted.driver.is_empty() { "local" } else { &wanted.driver };
@@ -143,12 +186,20 @@ fn compare(found: &Volume, wanted: &NamedVolume, kind: Kind) -> Option<Differenc
     } else if found.labels.contains_key(LABELS_DECLARED) {
         ("other labels", Consent::Flag)
     } else {
-        // Earlier releases ignored such a change, so the `--yes` of an old script must not delete data for it.
+        // Earlier releases ignored such a change, so the `--yes` of an old script must not empty a volume for it.
         ("other labels", Consent::Answer)
     };
 
-    let may_delete = is_own && kind == Kind::Plain;
-    Some(Difference { what, consent: if may_delete { consent } else { Consent::Never } })
+    // Scripts pass `--yes` on every run, so it never deletes data.
+    let fate = fate_of(found, keeps_old_data);
+    let consent = if !is_own || kind != Kind::Plain {
+        Consent::Never
+    } else if fate == Fate::Lost {
+        consent.min(Consent::Answer)
+    } else {
+        consent
+    };
+    Some(Difference { what, consent, fate })
 }
 
 /// Returns `wanted` with the driver, the options and the user's labels that the volume has.
@@ -225,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag_deletes_for_a_label_only_what_this_release_has_created() {
+    fn the_flag_renews_for_a_label_only_what_this_release_has_created() {
         for (marks, found, wanted, kind, expected) in [
             (BY_THIS, "a=1", "a=1", Kind::Plain, None),
             (BY_EARLIER, "a=1", "a=1", Kind::Plain, None),
@@ -242,8 +293,37 @@ mod tests {
             (BY_THIS, "a=1", "a=2", Kind::InStandby, Some(Consent::Never)),
         ] {
             let (found, wanted) = volumes(marks, found, wanted);
-            let consent = compare(&found, &wanted, kind).map(|difference| difference.consent);
+            let consent = compare(&found, &wanted, kind, true).map(|difference| difference.consent);
             assert_eq!(consent, expected, "{:?} {:?} {kind:?}", found.labels, wanted.labels);
+        }
+    }
+
+    #[test]
+    fn the_flag_never_deletes_data() {
+        for (driver, options, keeps_old_data, expected) in [
+            ("local", "", true, (Consent::Flag, Fate::OldData)),
+            ("local", "size=0", true, (Consent::Flag, Fate::OldData)),
+            ("local", "type=nfs device=:/a", true, (Consent::Flag, Fate::Untouched)),
+            ("local", "", false, (Consent::Answer, Fate::Lost)),
+            ("local", "size=1G", true, (Consent::Answer, Fate::Lost)),
+            ("nas", "", true, (Consent::Answer, Fate::Lost)),
+        ] {
+            let (mut found, wanted) = volumes(BY_THIS, "a=1", "a=2");
+            found.driver = driver.to_owned();
+            found.options = entries(options);
+            let difference = compare(&found, &wanted, Kind::Plain, keeps_old_data).unwrap();
+            assert_eq!((difference.consent, difference.fate), expected, "{driver} {options}");
+        }
+    }
+
+    #[test]
+    fn the_protection_from_prunes_is_no_difference() {
+        for wanted_options in ["", "size=0"] {
+            let (mut found, mut wanted) = volumes(BY_THIS, "", "");
+            found.options = engines::volumes::unprunable_options();
+            wanted.options = entries(wanted_options);
+            forget_protection(&mut found, &wanted);
+            assert_eq!(compare(&found, &wanted, Kind::Plain, true), None, "{wanted_options}");
         }
     }
 
@@ -265,8 +345,8 @@ mod tests {
     #[test]
     fn options_count_unless_the_host_or_the_user_has_added_them() {
         for (marks, found_options, wanted_options, kind, expected) in [
-            (BY_EARLIER, "o=1", "", Kind::Plain, Some(Consent::Flag)),
-            (&[COMPOSE_PROJECT][..], "o=1", "", Kind::Plain, Some(Consent::Answer)),
+            (BY_EARLIER, "device=1", "", Kind::Plain, Some(Consent::Flag)),
+            (&[COMPOSE_PROJECT][..], "device=1", "", Kind::Plain, Some(Consent::Answer)),
             (BY_THIS, "o=1", "", Kind::InStandby, None),
             (BY_THIS, "o=1", "o=2", Kind::OfReplica, Some(Consent::Never)),
             (BY_HAND, "o=1", "", Kind::Plain, None),
@@ -275,7 +355,7 @@ mod tests {
             let (mut found, mut wanted) = volumes(marks, "", "");
             found.options = entries(found_options);
             wanted.options = entries(wanted_options);
-            let consent = compare(&found, &wanted, kind).map(|difference| difference.consent);
+            let consent = compare(&found, &wanted, kind, true).map(|difference| difference.consent);
             assert_eq!(consent, expected, "{marks:?} {found_options} {wanted_options} {kind:?}");
         }
     }

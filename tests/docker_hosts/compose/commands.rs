@@ -211,6 +211,10 @@ volumes: {data: {labels: {version: '${VERSION:-1}'}}}";
     app.shell("VERSION=2 compose up -d -V --yes vpn");
     let left = app.shell("compose exec -T web true; compose exec -T vpn find /data /own -type f");
     assert_eq!(left.stdout, "");
+    let old = "$(docker volume ls -qf label=portolan.old=tied_data)";
+    h1.run(&format!(
+        "docker run --rm --network none -v {old}:/old box:1 ls /old/file; docker volume rm {old}"
+    ));
     app.shell("compose down -v");
 }
 

@@ -22,6 +22,8 @@ services:
     volumes: ['data:/var/lib/postgresql/data']
 volumes: {data: {}}
 ";
+/// Old data as 0.7.0 has left it.
+const EARLIER_OLD_DATA: &str = "src=early.old-1,dst=/old,volume-label=portolan.old=early";
 const SQL: &str =
     r#"sql() { portolan compose exec -T db psql -h localhost -U postgres -qAtc "$1"; }"#;
 const ROWS: &str = "sql 'SELECT count(*), sum(hashtext(text)) FROM rows'";
@@ -40,6 +42,9 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
             scope.spawn(|| host.run(&format!("docker load -qi {IMAGE}")));
         }
         h2.run("docker volume create --label kept=yes pg_data");
+        h3.run(&format!(
+            "docker run --rm --network none --mount {EARLIER_OLD_DATA} box:1 touch /old/row"
+        ));
         start_cluster(&[h1, h2, h3], 3);
     });
     let pg = Project { prelude: SQL, ..Project::new(h1, "pg", YAML) };
@@ -54,6 +59,7 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
         "export HOME=/run/home XDG_CONFIG_HOME= PORTOLAN_HOST=ssh://admin@{}",
         h1.address()
     );
+    protect_earlier_old_data(&pg, h3);
     work_without_a_service(&pg, h3);
     restore_archives_of_other_programs(&pg);
     back_up_and_restore(&pg, &Project { prelude: &over_ssh, ..pg.on(laptop) });
@@ -89,6 +95,13 @@ fn name(host: &Host) -> String {
     host.run("hostname").stdout
 }
 
+fn protect_earlier_old_data(pg: &Project<'_>, h3: &Host) {
+    h3.wait_for_success("docker volume inspect early.old-1 | grep size", seconds(60));
+    h3.run("docker volume prune -af");
+    pg.wait_for("portolan volume backup early.old-1 - | tar -t | grep row", seconds(30));
+    pg.shell("portolan volume rm early.old-1");
+}
+
 fn work_without_a_service(pg: &Project<'_>, h3: &Host) {
     let restored = pg.shell(
         "tar -c compose.yaml | portolan volume restore -host h3 loose - >&2
@@ -108,11 +121,9 @@ fn work_without_a_service(pg: &Project<'_>, h3: &Host) {
 
 fn restore_archives_of_other_programs(pg: &Project<'_>) {
     let restore = "portolan volume restore -host h3";
-    let padded = pg.shell(&format!(
-        "mkdir top; echo x >top/a; ln top/a top/b
-         (tar -cz top; head -c 9000 /dev/zero) | {restore} padded -"
-    ));
-    assert!(padded.contains("-folder \"top\""), "{padded:?}");
+    pg.shell("mkdir top; echo x >top/a; ln top/a top/b");
+    pg.fails(&format!("tar -c top | {restore} unplaced -"), &["--folder \"top\""]);
+    pg.shell(&format!("(tar -cz top; head -c 9000 /dev/zero) | {restore} -folder . padded -"));
     pg.fails(
         &format!("tar -c top compose.yaml | {restore} -folder top refused -"),
         &["\"compose.yaml\" is not in the folder"],
@@ -129,6 +140,8 @@ fn restore_archives_of_other_programs(pg: &Project<'_>) {
 
 fn back_up_and_restore(pg: &Project<'_>, laptop: &Project<'_>) {
     let saved = rows(pg);
+    let of_running = pg.shell("portolan volume backup pg_data - | tar -t");
+    assert!(of_running.contains("postmaster.pid"), "{of_running:?}");
     pg.shell("compose exec -T db ln -s /run/postgresql /var/lib/postgresql/data/socket");
     let backup = laptop.shell("portolan volume backup -stop pg_data pg.tar; stat -c %a pg.tar");
     assert!(backup.stdout == "600" && backup.contains("needs --trust"), "{backup:?}");
@@ -172,13 +185,28 @@ fn remove_old(pg: &Project<'_>) -> Vec<String> {
 
 fn move_to_h3(pg: &Project<'_>, servers: &[Host]) {
     let before = add_row(pg);
-    let moved = pg.shell("script -qec 'portolan volume move pg_data h3' /dev/null");
+    let moved = std::thread::scope(|scope| {
+        let moving =
+            scope.spawn(|| pg.shell("script -qec 'portolan volume move pg_data h3' /dev/null"));
+        while !moving.is_finished() {
+            prune(servers);
+        }
+        moving.join().unwrap()
+    });
     assert!(moved.contains("%  ") && moved.contains("Moved pg_data to h3"), "{moved:?}");
     assert_eq!((rows(pg), pg.field("db", "Host").concat()), (before, "h3".to_owned()));
     assert!(servers[2].run("docker volume inspect pg_data").contains("\"kept\": \"yes\""));
     let events = pg.shell("compose events --since 1 --until $(($(date +%s) + 1))");
     assert!(events.contains("the copy is verified"), "{events:?}");
+    pg.wait_for("portolan volume ls | grep '^pg_data.old-'", seconds(90));
+    prune(servers);
     assert_eq!(remove_old(pg), ["h2"]);
+}
+
+fn prune(servers: &[Host]) {
+    for host in servers {
+        host.run("docker volume prune -af");
+    }
 }
 
 /// The rounds go through the source, the target and the leader, and through four moments.

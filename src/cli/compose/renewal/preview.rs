@@ -7,6 +7,7 @@ use fleet_types::api::{Action, ContainerView, Decision, Deployment, FleetView, P
 
 use super::followers::Tie;
 use crate::removal::hosts_of_volume;
+use crate::volume_changes::Fate;
 
 /// What `up` would do before it sends the deployment.
 #[derive(Default)]
@@ -55,21 +56,25 @@ impl Preview {
         }
     }
 
-    /// Adds the named volumes that are deleted.
+    /// Adds the named volumes that are created anew.
     pub(super) fn add_volumes(
         &mut self,
         hosts: &FleetView,
         project: &str,
-        volumes: &BTreeSet<String>,
+        volumes: &BTreeMap<String, Fate>,
     ) {
-        for name in volumes {
+        for (name, fate) in volumes {
+            let reason = if *fate == Fate::OldData {
+                "its definition has changed, so it is created anew, and its data becomes old data"
+            } else {
+                "its definition has changed, so it is created anew without its data"
+            };
             for host in hosts_of_volume(hosts, project, name) {
                 self.0.push(Decision {
                     action: Action::DeleteVolume,
                     name: name.clone(),
                     host: host.to_owned(),
-                    reason: "its definition has changed, so it is created anew without its data"
-                        .into(),
+                    reason: reason.into(),
                 });
             }
         }

@@ -21,7 +21,7 @@ use crate::deployment::is_yes;
 use crate::network_changes::services_to_stop;
 use crate::progress::carry_out;
 use crate::removal::{Steps, hosts_of_volume};
-use crate::volume_changes::{Consent, Difference, Differing, differing_volumes};
+use crate::volume_changes::{Consent, Difference, Differing, Fate, differing_volumes};
 
 /// The flags of `up` that let it give data up.
 pub(crate) struct Renewal<'a> {
@@ -38,8 +38,8 @@ pub(crate) struct Renewal<'a> {
 /// The volumes that differ from their definitions.
 #[derive(Default)]
 struct ChangedVolumes {
-    /// Those whose data the user gives up.
-    deleted: BTreeSet<String>,
+    /// Those that are created anew, each with what becomes of its data.
+    renewed: BTreeMap<String, Fate>,
     /// The others, each with the definition that it has now.
     kept: BTreeMap<String, NamedVolume>,
 }
@@ -56,10 +56,10 @@ impl Renewal<'_> {
             bail!("A take-over keeps all volumes. Run \"up --renew-anon-volumes\" after it");
         }
 
-        let ChangedVolumes { deleted: volumes, kept } =
+        let ChangedVolumes { renewed: volumes, kept } =
             self.changed_volumes(deployment, console).await?;
         let mut services = self.renewed_services(deployment);
-        for name in &volumes {
+        for name in volumes.keys() {
             services.extend(Box::pin(self.users_to_remove(deployment, name)).await?);
         }
         let keepers = self.keepers(deployment, &services);
@@ -100,8 +100,12 @@ impl Renewal<'_> {
         Box::pin(self.take_last_look(&services, &keepers, console)).await?;
         self.stop(followers.into_keys().collect(), "nothing was removed", console).await?;
         self.steps.remove(services, false, console).await?;
-        for name in &volumes {
-            self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
+        for (name, fate) in &volumes {
+            if *fate == Fate::OldData {
+                self.steps.set_volume_aside(&self.snapshot.hosts, name, console).await?;
+            } else {
+                self.steps.delete_volume(&self.snapshot.hosts, name, console).await?;
+            }
         }
         self.stop(stopped, "their network stays as it is", console).await?;
         Ok(Preview::default())
@@ -136,7 +140,7 @@ impl Renewal<'_> {
         check_no_own_data(&view, keepers, "its users are only stopped, and \"start\" starts them")
     }
 
-    /// Stops services that the deployment starts again. A failed `pre_stop` must not leave them down.
+    /// Stops services that the deployment starts again.
     async fn stop(
         &self,
         services: BTreeSet<String>,
@@ -151,7 +155,7 @@ impl Renewal<'_> {
         let request =
             ChangeRequest::new(project, Change::Stop(services), invocation.manner(timeout));
         let ending = carry_out(request, invocation, fleet, console).await?;
-        if ending.is_some_and(|ending| ending.code != DONE && !ending.has_failed_hook) {
+        if ending.is_some_and(|ending| ending.code != DONE) {
             bail!("The services have not stopped, so {outcome}. Another \"up\" continues");
         }
         Ok(())
@@ -181,20 +185,25 @@ impl Renewal<'_> {
 
         let mut changed = ChangedVolumes::default();
         for (name, Differing { difference, present }) in differences {
-            let Difference { what, consent } = difference;
+            let Difference { what, consent, fate } = difference;
             let fact = format!("the volume {name} exists with {what} than the files give it");
             let can_recreate = deployment.take_over.is_none() && consent != Consent::Never;
             let obeys_flag = can_recreate && consent == Consent::Flag;
-            let question = format!("Warning: {fact}. Create it anew? Its data will be lost.");
+            let outcome = match fate {
+                Fate::OldData => "Its services then start empty, and its data stays as old data",
+                Fate::Untouched => "The data that it mounts now stays where it is",
+                Fate::Lost => "Its data will be lost",
+            };
+            let question = format!("Warning: {fact}. Create it anew? {outcome}.");
             if self.is_agreed && obeys_flag || can_recreate && asks && is_yes(&question, console)? {
-                changed.deleted.insert(name);
+                changed.renewed.insert(name, fate);
                 continue;
             }
 
             let cure = if consent == Consent::Never {
                 "Docker can't change a volume".to_owned()
             } else if obeys_flag {
-                "\"up --yes\" deletes its data and creates it anew".to_owned()
+                format!("\"up --yes\" creates it anew. {outcome}")
             } else {
                 format!(
                     "To create it anew without its data, run \"down\" and \"portolan volume rm {name}\""

@@ -25,8 +25,11 @@ use super::client::{Client, interruptible};
 ///
 /// The archive keeps owners, modes, links and extended attributes.
 ///
-/// The file "-" is standard output. A name that ends with .gz or .tgz is compressed. The users of the
-/// volume run on unless you pass --stop, and a database may then be unable to use the backup.
+/// The file "-" is standard output. A name that ends with .gz or .tgz is compressed.
+///
+/// The archive is of one moment. The host copies the volume while its users run, and pauses them while it copies the files
+/// that have changed meanwhile. This needs as much free space as the volume has data. To a database, such an archive looks
+/// like a power cut.
 ///
 /// The file gets its name only when it is complete, and then replaces any file with that name. Only its owner can read it. A
 /// command that is killed leaves FILE.ID.partial behind, and services stopped by --stop start again 30 s later. If a backup
@@ -38,7 +41,7 @@ pub(crate) struct Backup {
     /// The volume's host, if several have one with this name.
     #[arg(long, value_name = "name")]
     host: Option<String>,
-    /// Stop the users meanwhile, so that the backup is of one moment.
+    /// Stop the users for the whole backup, in place of the short pause. This needs no free space.
     #[arg(long)]
     stop: bool,
     /// The volume and the file.
@@ -142,6 +145,16 @@ impl Backup {
         let remote = client.host(&host);
         let found =
             interruptible(async { Ok(remote.inspect(name, Bar::is_visible()).await?) }).await?;
+        if let Some(user) = found.running.first()
+            && !self.stop
+            && !found.pauses_users
+        {
+            bail!(
+                "{} runs with {name}, and the agent of {} is too old to pause it; upgrade it, or pass --stop",
+                shown(user),
+                shown(&host)
+            );
+        }
         let is_compressed = Path::new(file).extension().is_some_and(|it| it == "gz" || it == "tgz");
         let out = destination.out.clone();
         let download = async {
@@ -150,7 +163,13 @@ impl Backup {
             let write =
                 move |from: &mut dyn Read| write(counter.counting(from), out, is_compressed);
             let packed = bar.during(remote.download(name, write)).await;
-            Ok((packed.context("The backup has failed")?, bar))
+            let packed = packed.context("The backup has failed")?;
+            if packed.changed > 0 {
+                bail!(
+                    "Something besides Portolan's containers has changed {name} while it was read"
+                );
+            }
+            Ok((packed, bar))
         };
         let mut paused = None;
         let (packed, bar) = if self.stop {
@@ -165,11 +184,7 @@ impl Backup {
                         shown(other)
                     );
                 }
-                let done = download.await?;
-                if done.0.changed > 0 {
-                    bail!("Something has changed {name} although its users had stopped");
-                }
-                Ok(done)
+                download.await
             };
             let done = client.attend(id, Box::pin(work)).await?;
             client.change(&VolumeChange::Finish(id)).await?;
@@ -183,7 +198,7 @@ impl Backup {
             shown(&host),
             bar.summary()
         ))?;
-        warn(&packed, found.running.first().filter(|_| !self.stop), console)?;
+        warn(&packed, console)?;
         match paused {
             Some(transfer) => interruptible(client.await_users(&transfer)).await,
             None => Ok(()),
@@ -200,11 +215,9 @@ fn write(archive: impl io::BufRead, mut out: Lagging, is_compressed: bool) -> io
     out.finish().map(drop)
 }
 
-fn warn(packed: &Packed, running: Option<&String>, console: &mut Console<'_>) -> Result<()> {
-    let Packed { changed, needs_trust, unlinked, .. } = packed;
+fn warn(packed: &Packed, console: &mut Console<'_>) -> Result<()> {
+    let Packed { needs_trust, unlinked, .. } = packed;
     let warnings = [
-        running.map(|name| format!("{name} ran meanwhile, so the files are not of one moment; --stop stops it")),
-        (*changed > 0).then(|| format!("{changed} files have changed while they were read")),
         needs_trust.as_ref().map(|path| {
             format!("{path} is a link that leads outside the volume, or a device, so a restore needs --trust")
         }),

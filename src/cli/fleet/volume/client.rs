@@ -144,6 +144,11 @@ impl Client {
     }
 }
 
+/// Notes that a volume was removed on purpose, so that its next users don't wait for its data.
+pub async fn forget_removed(target: &Target, name: &str) -> Result<()> {
+    Client::open(target)?.change(&VolumeChange::Forget(name.to_owned())).await.map(drop)
+}
+
 /// Waits until these services are as their projects want them. Each is `PROJECT/SERVICE`.
 pub(crate) async fn await_start(
     fleet: &Fleet,

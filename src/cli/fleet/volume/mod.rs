@@ -16,6 +16,7 @@ mod restore;
 mod trust;
 
 pub(super) use client::await_start;
+pub use client::forget_removed;
 pub(super) use commands::Volume;
 pub use convert::{convert, describe_conversion};
 pub(super) use inventory::confirm;

@@ -31,7 +31,8 @@ use super::relocate::going_on;
 pub(crate) struct Restore {
     #[command(flatten)]
     target: Target,
-    /// The folder of the archive that has the volume's content, such as "data" after "tar -c /data".
+    /// The folder of the archive that has the volume's content, such as "data" after "tar -c /data". An archive with
+    /// only one folder at its top needs this flag; "." keeps that folder.
     #[arg(long, value_name = "name")]
     folder: Option<String>,
     /// The host for a new volume, or for one whose host is gone; by default the volume's host.
@@ -92,7 +93,16 @@ impl Restore {
         let is_remappable = transfer.remappable.contains(name);
         let upload = Upload { incoming, is_trusted: self.trust, folder, is_remappable };
         let upload = remote.upload(upload, &found, |to| decompress(archive, to));
-        let upload = async { bar.during(upload).await.context("Nothing was restored") };
+        let upload = async {
+            let uploaded = bar.during(upload).await.context("Nothing was restored")?;
+            if let (Some(folder), None) = (&uploaded.only_folder, &self.folder) {
+                bail!(
+                    "Nothing was restored, because all entries of the archive lie in the folder {folder:?}. Pass \
+                     --folder {folder:?} if its content belongs at the top of the volume, or --folder . to keep the folder"
+                );
+            }
+            Ok(uploaded)
+        };
         let uploaded = client.attend(id, Box::pin(upload)).await?;
         let summary = bar.summary();
         let rest = async {
@@ -106,18 +116,8 @@ impl Restore {
                 let from = shown(from);
                 console.print(format_args!("The earlier data stays on {from}, as {name}.old-TIME in \"portolan volume ls\"."))?;
             }
-            if let Some(folder) = &uploaded.only_folder {
-                warn_of_folder(folder, console)?;
-            }
             client.await_users(&transfer).await
         };
         going_on(rest).await
     }
-}
-
-fn warn_of_folder(folder: &str, console: &mut Console<'_>) -> Result<()> {
-    console.print_error(format_args!(
-        "Warning: all entries of the archive lie in the folder {folder:?}, so the volume has only that \
-         folder. If its content belongs at the top, restore again with --replace --folder {folder:?}."
-    ))
 }

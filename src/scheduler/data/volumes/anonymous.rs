@@ -18,6 +18,7 @@ use fleet_types::volumes::left_behind_name;
 
 use super::parking::Parking;
 use super::shelf::{Shelf, Volume};
+use crate::files::present;
 
 /// Maximum number of folders and mount points in an empty volume. It bounds the cost of one look.
 const ENTRIES_MAX: usize = 64;
@@ -50,8 +51,8 @@ fn look(folder: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<Content> 
         return Ok(Content::Noted);
     }
 
-    // With options, the data is elsewhere, and may not be mounted now. Another driver has no folder here at all.
-    if folder.join("opts.json").try_exists()? {
+    // With a device, the data is elsewhere, and may not be mounted now. Another driver has no folder here at all.
+    if present(fs::read(folder.join("opts.json")))?.is_some_and(|options| has_device(&options)) {
         return Ok(Content::Unknown);
     }
 
@@ -60,6 +61,12 @@ fn look(folder: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<Content> 
         return Ok(Content::Noted);
     }
     Ok(Content::Empty)
+}
+
+/// Reads the options as the Engine has stored them. In doubt, they name a device.
+fn has_device(options: &[u8]) -> bool {
+    let options = serde_json::from_slice::<serde_json::Value>(options);
+    !options.is_ok_and(|options| options["MountDevice"] == "")
 }
 
 fn has_files(data: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<bool> {
@@ -135,7 +142,7 @@ pub async fn keep_left_behind(
 
     let kept = left_behind_name(container, target, time::wall_seconds());
     let labels = [(labels::COMPOSE_PROJECT.to_owned(), project.to_owned())].into();
-    shelf.create_unprunable(&kept, labels, &volume).await?;
+    shelf.create_unprunable(&kept, labels).await?;
     shelf.set_aside_as(name, &kept).await?;
     Ok(Some(kept))
 }
@@ -166,6 +173,8 @@ mod tests {
             ("ln -s /etc link", Content::Noted),
             ("mkdir $(seq 65)", Content::Noted),
             ("touch ../opts.json", Content::Unknown),
+            (r#"echo '{"MountDevice":":/nfs"}' >../opts.json"#, Content::Unknown),
+            (r#"echo '{"MountDevice":""}' >../opts.json"#, Content::Empty),
             ("rmdir ../_data", Content::Unknown),
         ] {
             assert_eq!(after(tempfile::tempdir().unwrap().path(), script), expected, "{script}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufReader, BufWriter};
+use std::io::{BufReader, BufWriter, Write};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use base::lifecycle::Tasks;
 use engines::files::is_hash;
 use engines::starts::StartGate;
 use engines::volumes::{
-    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, PathRequest, Request, Result, Upload,
-    Uploaded, UserRange, VolumeError, on_thread, receive, send,
+    BUFFER_BYTES, Counted, Incoming, Inspection, Outgoing, Packed, PathRequest, Request, Result,
+    Upload, Uploaded, UserRange, VolumeError, on_thread, receive, send,
 };
 use fleet_types::volumes::incoming_for;
 use parking_lot::Mutex;
@@ -109,19 +109,20 @@ impl Keeper {
             }
             Ok(Request::SavedLogs(query)) => self.0.logs.serve(query, output).await,
             Ok(Request::Starts(interest)) => self.0.starts.serve(interest, input, output).await,
-            Ok(Request::Pack { volume, is_move, for_range, is_remappable }) => {
+            Ok(Request::Pack { volume, is_move: false, .. }) => {
+                Box::pin(self.export(volume, output)).await
+            }
+            Ok(Request::Pack { volume, is_move: true, for_range, is_remappable }) => {
                 let source = async {
                     let shelf = Shelf::connect()?;
-                    let root = open_source(&shelf, &volume, is_move).await?;
-                    shelf.check_unused(&volume, if is_move { |_| true } else { |_| false }).await?;
+                    let root = Box::pin(open_for_move(&shelf, &volume)).await?;
                     let from = shelf.user_range().await?;
                     // Without remapping, only the caller knows whether the users have `userns_mode: host`.
                     let to = for_range.filter(|_| from.uid != 0 || is_remappable).unwrap_or(from);
                     Ok((root, Owners::new(from, to)?))
                 };
-                let (source, reading) =
-                    (source.await, if is_move { Reading::Hashed } else { Reading::Plain });
-                self.send_archive(volume, source, reading, output).await
+                let source = source.await;
+                self.send_archive(volume, source, output).await
             }
             Ok(Request::Path { path, request: PathRequest::Pack(to) }) => {
                 let name = path.display().to_string();
@@ -129,7 +130,7 @@ impl Keeper {
                     let from = Shelf::connect()?.user_range().await?;
                     on_thread(move || Ok((paths::open(&path)?, Owners::new(from, to)?))).await
                 };
-                self.send_archive(name, source.await, Reading::Hashed, output).await
+                self.send_archive(name, source.await, output).await
             }
             other => {
                 let answer = async { self.answer(other?, input).await }.await;
@@ -138,22 +139,49 @@ impl Keeper {
         }
     }
 
-    /// Sends the archive of a volume or a path with this name, or why there is none.
+    /// Sends an archive of one moment of a volume whose users may run, or why there is none.
+    async fn export(
+        &self,
+        name: String,
+        output: impl AsyncWrite + Send + Unpin + 'static,
+    ) -> Result {
+        let mut archive = Outgoing::new(output);
+        let prepared = async {
+            let permit = self.permit()?;
+            let shelf = Shelf::connect()?;
+            let range = shelf.user_range().await?;
+            let owners = Owners::new(range, range)?;
+            let (volume, _) = require(&name).await?;
+            let export = Box::pin(self.0.backups.export(&shelf, &name, &volume)).await?;
+            Ok::<_, VolumeError>((permit, shelf, owners, export))
+        };
+        let (_permit, shelf, owners, (root, export)) = match Box::pin(prepared).await {
+            Ok(prepared) => prepared,
+            Err(error) => return on_thread(move || Ok(archive.finish(&Err(error))?)).await,
+        };
+
+        let packing = on_thread(move || {
+            let packed = pack(&name, Ok((root, owners)), Reading::Plain, &mut archive);
+            Ok((archive, packed))
+        });
+        let packed = packing.await;
+        let ended = Box::pin(export.end(&shelf)).await;
+        let (mut archive, packed) = packed?;
+        on_thread(move || Ok(archive.finish(&ended.and(packed))?)).await
+    }
+
+    /// Sends the archive of a volume or a path that moves, or why there is none.
     async fn send_archive(
         &self,
         name: String,
         source: Result<(File, Owners)>,
-        reading: Reading,
         output: impl AsyncWrite + Send + Unpin + 'static,
     ) -> Result {
         let (permit, mut archive) = (self.permit(), Outgoing::new(output));
         let source = permit.as_ref().map_err(Clone::clone).and(source);
         on_thread(move || {
-            let out = BufWriter::with_capacity(SMALL_BYTES, &mut archive);
-            let packed =
-                source.and_then(|(root, owners)| Ok(pack_for(owners, &root, out, reading)?));
-            let failed = |why| VolumeError(format!("{name} can't be read: {why}"));
-            Ok(archive.finish(&packed.map_err(failed))?)
+            let packed = pack(&name, source, Reading::Hashed, &mut archive);
+            Ok(archive.finish(&packed)?)
         })
         .await
     }
@@ -197,19 +225,11 @@ impl Keeper {
             }
             Request::SetAside(name) => {
                 let _lock = self.0.renaming.lock().await;
-                if is_hash(&name) {
-                    Box::pin(Parking::enter().await?.set_aside(&name)).await
-                } else {
-                    shelf.set_aside(&name).await
-                }
+                Box::pin(Parking::enter().await?.set_aside(&name)).await
             }
             Request::Install(installation) => {
                 let _lock = self.0.renaming.lock().await;
-                if is_hash(&installation.volume) {
-                    Box::pin(Parking::enter().await?.install(&self.0.pool, installation)).await
-                } else {
-                    shelf.install(&self.0.pool, installation).await
-                }
+                Box::pin(Parking::enter().await?.install(&self.0.pool, installation)).await
             }
             Request::Path { path, request } => {
                 let _permit = self.permit()?;
@@ -259,6 +279,18 @@ impl Keeper {
     }
 }
 
+/// Writes the archive of the volume or path with this name. This blocks.
+fn pack(
+    name: &str,
+    source: Result<(File, Owners)>,
+    reading: Reading,
+    out: impl Write,
+) -> Result<Packed> {
+    let out = BufWriter::with_capacity(SMALL_BYTES, out);
+    let packed = source.and_then(|(root, owners)| Ok(pack_for(owners, &root, out, reading)?));
+    packed.map_err(|why| VolumeError(format!("{name} can't be read: {why}")))
+}
+
 fn other_answer() -> VolumeError {
     VolumeError("this request has another kind of answer".to_owned())
 }
@@ -290,38 +322,43 @@ async fn answer_for_path(
     .await
 }
 
-/// The volume with the data of `name`. An anonymous one may be parked, and stays as it is while the caller has the guard.
-async fn locate(shelf: &Shelf, name: &str) -> Result<Option<(Volume, Option<Parking>)>> {
-    if !is_hash(name) {
-        return Ok(shelf.find(name).await?.map(|volume| (volume, None)));
-    }
+/// The volume with the data of `name`, which may be parked. It stays as it is while the caller has the guard.
+async fn locate(name: &str) -> Result<Option<(Volume, Parking)>> {
     let parking = Parking::enter().await?;
-    Ok(parking.find(name).await?.map(|volume| (volume, Some(parking))))
+    Ok(Box::pin(parking.find(name)).await?.map(|volume| (volume, parking)))
 }
 
-/// Opens the folder of a volume that is to be packed. The file follows the folder if that is parked later.
-async fn open_source(shelf: &Shelf, name: &str, is_move: bool) -> Result<File> {
-    let Some((volume, _parking)) = locate(shelf, name).await? else {
-        return Err(VolumeError(format!("there is no volume {name}")));
-    };
-    if is_move {
-        volume.check_movable(name)?;
+/// The same, but the volume has to exist.
+async fn require(name: &str) -> Result<(Volume, Parking)> {
+    locate(name).await?.ok_or_else(|| VolumeError(format!("there is no volume {name}")))
+}
+
+/// Opens the folder of a volume that moves. The file follows the folder if that is parked later.
+async fn open_for_move(shelf: &Shelf, name: &str) -> Result<File> {
+    let (volume, parking) = require(name).await?;
+    volume.check_movable(name)?;
+    shelf.check_unused(name, |_| true).await?;
+    let root = volume.open()?;
+
+    // The volume may have had no container whose removal would have protected it.
+    if !is_hash(name) {
+        Box::pin(parking.protect_if_unused(name)).await?;
     }
-    volume.open()
+    Ok(root)
 }
 
 async fn inspect(shelf: &Shelf, name: &str, measures: bool) -> Result<Inspection> {
     let (free, user_range) = (shelf.free().await?, Some(shelf.user_range().await?));
-    let mut inspection =
-        Inspection { free, user_range, takes_uploads: true, ..Inspection::default() };
-    let Some((volume, parking)) = locate(shelf, name).await? else { return Ok(inspection) };
-    // Measuring can take minutes, for which other moves must not wait.
-    let _parking = if measures {
-        drop(parking);
-        None
-    } else {
-        parking
+    let mut inspection = Inspection {
+        free,
+        user_range,
+        takes_uploads: true,
+        pauses_users: true,
+        ..Inspection::default()
     };
+    let Some((volume, parking)) = locate(name).await? else { return Ok(inspection) };
+    // Measuring can take minutes, for which other moves must not wait.
+    let _parking = (!measures).then_some(parking);
     for user in shelf.users(name).await? {
         inspection.running.extend(user.runs.then(|| user.name.clone()));
         inspection.foreign.extend(user.is_foreign.then_some(user.name));
@@ -352,7 +389,7 @@ async fn take_in(
     };
     shelf.discard(incoming).await?;
     let labels = [(INCOMING.to_owned(), volume.to_owned())].into();
-    let root = shelf.create(incoming, labels).await?.open()?;
+    let root = shelf.create_unprunable(incoming, labels).await?.open()?;
     // An archive need not describe its top folder, and the users must still be able to write there.
     if let Some(present) = shelf.find(volume).await? {
         let stat = present.open()?.metadata()?;

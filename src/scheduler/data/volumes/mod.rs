@@ -4,7 +4,7 @@
 //! attributes, and not wait for the disk. `keeper` answers the requests of [`engines::volumes`], `archive` has the
 //! format, and `shelf` gives data that has arrived the volume's name. `paths` does that for the files and folders that
 //! follow a project to another home host. `pooled` recognizes the data of projects with `x-standby`, and `refill`
-//! replaces it. `anonymous` finds out whether an anonymous volume has content, and `parking` keeps it from prunes during a move.
+//! replaces it. `anonymous` finds out whether an anonymous volume has content, and `parking` keeps data from prunes during a move.
 
 mod anonymous;
 mod archive;
@@ -23,7 +23,8 @@ pub use anonymous::{Content, keep_left_behind, look_into};
 pub(crate) use backups::foreign_writer;
 pub use backups::{Backups, Gate, Seeds, end_pause};
 pub use keeper::Keeper;
-pub use parking::Parking;
+pub use parking::{Parking, Protected};
+pub use paths::is_shared_path;
 pub use pooled::Pooled;
 pub(crate) use shelf::{OLD, Shelf};
 pub use shelf::{remapped_root, remaps_users};

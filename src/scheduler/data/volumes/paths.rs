@@ -3,6 +3,7 @@
 //! A copy arrives in a folder that only the agent can enter, and gets its place when it is verified. Nothing with
 //! content is ever replaced.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
@@ -36,6 +37,15 @@ pub(super) fn look(path: &Path, user_range: UserRange) -> io::Result<PathFacts> 
         mark,
         user_range,
     })
+}
+
+/// Whether another machine has this path too: it is on a file server, or it is one of the `identities` that a backup has noted.
+/// A path that doesn't exist is where its nearest folder is.
+pub fn is_shared_path(path: &Path, identities: &BTreeSet<String>) -> bool {
+    let Some(real) = path.ancestors().find_map(|folder| folder.canonicalize().ok()) else {
+        return false;
+    };
+    is_on_file_server(&real) || identity(&real).is_some_and(|own| identities.contains(&own))
 }
 
 fn is_on_file_server(path: &Path) -> bool {

@@ -10,20 +10,25 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::atomic_file::AtomicFile;
 use base::docker_engine;
 use base::time;
 use bollard::models::{ContainerSummaryStateEnum as State, VolumeCreateRequest};
 use bollard::query_parameters::{ListContainersOptions, RemoveVolumeOptions};
+use engines::files::is_hash;
 use engines::found;
-use engines::volumes::{Installation, Result, UserRange, VolumeError, on_thread};
+use engines::volumes::{
+    Installation, Result, UserRange, VolumeError, is_unprunable, on_thread, unprunable_options,
+};
 use fleet_types::labels;
-use fleet_types::volumes::{is_volume_name, old_name};
+use fleet_types::volumes::{STAMP_FILE, is_volume_name, old_name};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
 use rustix::io::Errno;
 
 use super::archive::has_whole_range;
 use super::pooled::{Pooled, closed, make_room};
 use super::refill::Refill;
+use crate::files::present;
 use crate::volumes::pool::Pool;
 
 /// How long the Engine may take. Deleting many files takes minutes.
@@ -38,6 +43,8 @@ pub(crate) const OLD: &str = "portolan.old";
 pub(crate) struct Volume {
     pub labels: BTreeMap<String, String>,
     pub path: PathBuf,
+    /// Whether a prune deletes it as soon as no container has it.
+    pub is_prunable: bool,
     pooled: Option<Pooled>,
 }
 
@@ -72,6 +79,25 @@ impl Volume {
     pub(super) fn has_data(&self) -> Result<bool> {
         self.open()?;
         Ok(std::fs::read_dir(&self.path)?.next().is_some())
+    }
+
+    /// Marks data that was put here on purpose as the newest.
+    pub(super) async fn stamp_as_current(&self) -> Result {
+        self.set_stamp(time::wall_seconds().to_string().into()).await
+    }
+
+    /// Gives `other` this volume's stamp, if it has one.
+    pub(super) async fn pass_stamp(&self, other: &Self) -> Result {
+        match present(std::fs::read(self.path.with_file_name(STAMP_FILE)))? {
+            Some(stamp) => other.set_stamp(stamp).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The stamp tells the gate of containers that the data is not older than the store knows it. Returns when it is on the disk.
+    async fn set_stamp(&self, stamp: Vec<u8>) -> Result {
+        let path = self.path.with_file_name(STAMP_FILE);
+        on_thread(move || Ok(AtomicFile::new(&path).write(&stamp)?)).await
     }
 
     fn inode(&self) -> Result<u64> {
@@ -118,6 +144,17 @@ fn sync_names(folders: [&Path; 2]) -> io::Result<()> {
     above.try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
+/// The Engine doesn't sync the options of a volume, so a power cut could take them. `mountpoint` is the volume's folder.
+pub(super) fn sync_options(mountpoint: &Path) -> io::Result<()> {
+    let options = mountpoint.with_file_name("opts.json");
+    for path in options.ancestors().take(3) {
+        if let Some(file) = present(File::open(path))? {
+            file.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
 /// A container that has a volume.
 pub(crate) struct User {
     pub name: String,
@@ -150,7 +187,8 @@ impl Shelf {
         if pooled.as_ref().is_some_and(Pooled::is_closed) {
             return Err(closed(name));
         }
-        let is_plain = volume.options == bound_to_itself(&volume.mountpoint);
+        let is_plain =
+            is_unprunable(&volume.options) || volume.options == bound_to_itself(&volume.mountpoint);
         if let (None, false, Some(option)) = (&pooled, is_plain, volume.options.keys().min()) {
             return Err(VolumeError(format!(
                 "{name} has the option \"{option}\", as for NFS or a bound folder; only a volume without options works"
@@ -158,6 +196,7 @@ impl Shelf {
         }
         Ok(Some(Volume {
             labels: volume.labels.into_iter().collect(),
+            is_prunable: volume.options.is_empty(),
             path: pooled.as_ref().map_or(volume.mountpoint.into(), |pooled| pooled.path().into()),
             pooled,
         }))
@@ -176,16 +215,35 @@ impl Shelf {
         self.create_with(name, labels, None).await
     }
 
-    /// Creates a volume that works like any other, but that no prune deletes. `neighbor` shows where its folder will be.
+    /// Creates a volume that works like any other, but that no prune deletes. A volume that exists stays as it is.
     pub(super) async fn create_unprunable(
         &self,
         name: &str,
-        labels: BTreeMap<String, String>,
-        neighbor: &Volume,
+        mut labels: BTreeMap<String, String>,
     ) -> Result<Volume> {
-        let all = neighbor.path.ancestors().nth(2).unwrap_or(&neighbor.path);
-        let folder = all.join(name).join("_data");
-        self.create_with(name, labels, Some(bound_to_itself(&folder.to_string_lossy()))).await
+        // With one of these labels, `up --yes` of 0.7.0 would take the option for a changed definition, and delete the data.
+        labels.remove(labels::DECLARED);
+        labels.remove(labels::COMPOSE_HASH);
+
+        let volume = self.create_with(name, labels, Some(unprunable_options())).await?;
+        let folder = volume.path.clone();
+        on_thread(move || Ok(sync_options(&folder)?)).await?;
+        Ok(volume)
+    }
+
+    /// Creates the volume that gets the data of a move or a restore. Its containers may come days later.
+    ///
+    /// An anonymous volume stays prunable, because nobody would find it after its last container. It is parked instead.
+    pub(super) async fn create_destination(
+        &self,
+        name: &str,
+        labels: BTreeMap<String, String>,
+    ) -> Result<Volume> {
+        if is_hash(name) {
+            self.create(name, labels).await
+        } else {
+            self.create_unprunable(name, labels).await
+        }
     }
 
     async fn create_with(
@@ -283,9 +341,14 @@ impl Shelf {
         }
     }
 
+    /// Creates the volume `old` for the old data of `volume`.
+    async fn create_old(&self, volume: &str, old: &str) -> Result<Volume> {
+        self.create_unprunable(old, [(OLD.to_owned(), volume.to_owned())].into()).await
+    }
+
     /// Moves the folder of a volume to a new one for old data.
     async fn move_to_old(&self, from: &Volume, volume: &str, old: &str) -> Result<Volume> {
-        let new = self.create(old, [(OLD.to_owned(), volume.to_owned())].into()).await?;
+        let new = self.create_old(volume, old).await?;
         if new.has_data()? {
             return Err(VolumeError(format!("there is a volume {old} already")));
         }
@@ -331,13 +394,14 @@ impl Shelf {
                     "the data that has arrived in {incoming} is gone"
                 )));
             };
-            let volume = self.create(&name, labels).await?;
+            let volume = self.create_destination(&name, labels).await?;
             volume.inherit_note()?;
             if renamed.is_none() && volume.has_data()? {
                 new = self.move_to_old(&new, &name, &old).await?;
             }
             new.exchange(&volume).await?;
         }
+        self.get(&name).await?.stamp_as_current().await?;
         self.discard(&incoming).await
     }
 
@@ -382,7 +446,7 @@ impl Shelf {
         on_thread(move || staging.stage(&arrived)).await?;
 
         if volume.has_data()? {
-            let kept = self.create(old, [(OLD.to_owned(), name.clone())].into()).await?;
+            let kept = self.create_old(name, old).await?;
             kept.check_movable(old)?;
             if !kept.has_data()? {
                 let keeping = refill.clone();
@@ -400,7 +464,7 @@ impl Shelf {
     }
 }
 
-/// Options that change nothing for the volume with this folder. A prune skips all volumes that have any, even with `--all`.
+/// The options with which 0.7.0 has kept the volume with this folder from prunes.
 fn bound_to_itself(folder: &str) -> HashMap<String, String> {
     let options = [("type", "none"), ("o", "bind"), ("device", folder)];
     options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()

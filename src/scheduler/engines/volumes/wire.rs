@@ -79,7 +79,7 @@ pub enum Request {
         /// Whether the host adds up the sizes of its files.
         measures: bool,
     },
-    /// The answer is an archive. For a move it has a digest, and no container may have the volume.
+    /// The answer is an archive of one moment. For a move it has a digest, and no container may have the volume.
     Pack {
         /// The volume.
         volume: String,
@@ -150,6 +150,7 @@ pub struct Installation {
 /// What a host knows of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a format of messages")]
 pub struct Inspection {
     /// Whether the host has it, with anything in it.
     pub has_data: bool,
@@ -169,6 +170,8 @@ pub struct Inspection {
     pub takes_uploads: bool,
     /// Whether it is among the data of a project with `x-standby`. Deleting the Engine's volume deletes no data then.
     pub has_standby: bool,
+    /// Whether the agent's archives are of one moment even while the volume's users run.
+    pub pauses_users: bool,
 }
 
 async fn send_frame(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {

@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use base::telemetry::LastProblem;
 use engines::volumes::{VolumeError, on_thread};
-use host_data::volumes::keep_left_behind;
+use host_data::volumes::{Parking, keep_left_behind};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::engine::Result;
 use super::luggage::park;
 use super::runtime::Docker;
-use crate::runtime::{Container, Runtime as _, RuntimeError};
+use crate::runtime::{Container, RuntimeError};
 
 /// The folder of the notes. Each has the name of its volume.
 const FOLDER: &str = "left-behind";
@@ -68,7 +68,7 @@ impl Docker {
     /// Removes a container that the leader has given up, and keeps the content of its anonymous volumes in sight.
     pub(super) async fn remove_and_keep_content(&self, id: &str) -> Result {
         let (container, volumes) = self.volumes_with_content(id).unwrap_or_default();
-        Box::pin(self.keep_content_of(&container, volumes, self.remove(id, false))).await
+        Box::pin(self.keep_content_of(&container, volumes, self.remove_and_protect(id))).await
     }
 
     /// Runs the `removal` of a container, and keeps the content of these volumes, which are listed by their paths in it.
@@ -116,17 +116,36 @@ impl Docker {
 
     pub(super) async fn retry_left_behind(&self) -> Infallible {
         let mut last_problem = LastProblem::default();
+        let mut is_old_data_protected = false;
         loop {
             sleep(PAUSE).await;
             let _turn = self.leaving_behind.lock().await;
-            match Box::pin(self.follow_notes()).await {
+            let protected = Box::pin(self.protect_volumes(&mut is_old_data_protected)).await;
+            match Box::pin(self.follow_notes()).await.and(protected) {
                 Ok(()) => last_problem.clear(),
                 Err(why) if last_problem.is_new(&why.to_string()) => {
-                    tracing::warn!(%why, "cannot keep an anonymous volume that was left behind; trying again");
+                    tracing::warn!(%why, "cannot keep a volume that was left behind; trying again");
                 }
                 Err(_) => {}
             }
         }
+    }
+
+    /// Protects the volumes from prunes that an earlier agent has left unprotected.
+    async fn protect_volumes(
+        &self,
+        is_old_data_protected: &mut bool,
+    ) -> std::result::Result<(), VolumeError> {
+        // A request would make systemd start an Engine that was stopped.
+        if self.cache.lock().connected().is_none() {
+            return Ok(());
+        }
+
+        let finished = Parking::finish_interrupted().await;
+        if !*is_old_data_protected {
+            *is_old_data_protected = Parking::protect_old_data().await?;
+        }
+        finished
     }
 
     /// Acts on all notes, and returns the first problem.

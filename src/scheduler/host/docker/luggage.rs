@@ -1,15 +1,13 @@
-//! Takes care of the anonymous volumes of a replica while a move leaves it without a container. [`Parking`] explains how.
+//! Takes care of the volumes of a replica while a move leaves it without a container. [`Parking`] explains how.
 
 use std::collections::BTreeMap;
 
 use bollard::models::ContainerInspectResponse;
 use engines::found;
 use engines::volumes::VolumeError;
-use fleet_types::volumes::parked_name;
-use host_data::volumes::Parking;
+use host_data::volumes::{Parking, Protected};
 
 use super::engine::{Engine, Result, ask};
-use super::observe::anonymous_volumes;
 use super::runtime::Docker;
 use crate::runtime::{Creation, Runtime as _, RuntimeError};
 
@@ -17,7 +15,7 @@ use crate::runtime::{Creation, Runtime as _, RuntimeError};
 type Volumes = BTreeMap<String, String>;
 
 fn failed(VolumeError(why): VolumeError) -> RuntimeError {
-    RuntimeError::Failed(format!("can't keep its anonymous volumes for the move: {why}"))
+    RuntimeError::Failed(format!("can't keep its volumes for the move: {why}"))
 }
 
 /// Parks the volumes with these names.
@@ -33,10 +31,15 @@ impl Docker {
     /// Removes a stopped container after its volumes are safe from prunes.
     pub(super) async fn park_and_remove(&self, id: &str, volumes: &Volumes) -> Result {
         park(volumes.values().collect()).await?;
-        self.remove(id, false).await?;
+        self.remove_and_protect(id).await?;
 
         // The Engine can now remove the volumes themselves, which have no folder any more.
         park(volumes.values().collect()).await
+    }
+
+    /// Removes a stopped container. No prune deletes the named volumes that it leaves unused.
+    pub(super) async fn remove_and_protect(&self, id: &str) -> Result {
+        Box::pin(Parking::protect_during(id, Protected::Named, self.remove(id, false))).await
     }
 }
 
@@ -48,6 +51,9 @@ pub(super) async fn with_luggage(
     inherited: &Volumes,
     create: impl Future<Output = Result<String>>,
 ) -> Result<String> {
+    // The Engine would fill an empty volume from the image. After a failure, `bring_back` holds the start.
+    drop(Box::pin(Parking::finish_interrupted()).await);
+
     let mut luggage = creation.luggage.map_or_default(|kept| kept.volumes.clone());
     luggage.retain(|target, name| inherited.get(target) == Some(&*name));
     if luggage.is_empty() {
@@ -81,8 +87,8 @@ pub(super) async fn with_luggage(
 /// Brings back the volumes of a container that is to start after all, although its removal had begun.
 pub(super) async fn bring_back(engine: &Engine, container: &ContainerInspectResponse) -> Result {
     let Some(root) = engine.folders.first() else { return Ok(()) };
-    for name in anonymous_volumes(container).values() {
-        if root.join("volumes").join(parked_name(name)).exists() {
+    for name in container.mounts.iter().flatten().filter_map(|mount| mount.name.as_ref()) {
+        if Parking::has_data_of(root, name) {
             let parking = Parking::enter().await.map_err(failed)?;
             Box::pin(parking.bring_back(name)).await.map_err(failed)?;
         }

@@ -4,8 +4,8 @@
 //! data mount a link, and can't start while it leads nowhere. It leads to a folder on the disk until the host makes its first
 //! backup. From then on it leads to one in memory, which the agent creates after each boot unless the host was removed.
 //!
-//! The link is mounted at `/dev/.portolan-member`, so these containers need the agent after a boot. They wait up to 15 s for a
-//! server. A removed host deletes the containers of the projects that it has backed up. If it joins again, its volumes become old
+//! The link is mounted at `/dev/.portolan-member`, so these containers need the agent after a boot. They wait until a
+//! server has answered. A removed host deletes the containers of the projects that it has backed up. If it joins again, its volumes become old
 //! data.
 
 use std::os::unix::fs::symlink;
@@ -62,14 +62,18 @@ impl Gate {
         self.point_at(Path::new(IN_MEMORY))
     }
 
+    /// Whether the host has booted, and the gate has not been opened since.
+    pub fn is_closed(&self) -> bool {
+        self.0.is_symlink() && !self.0.exists()
+    }
+
     /// Opens the gate. Returns whether it was closed.
     ///
     /// # Errors
     ///
     /// If its folder can't be created.
     pub fn open(&self) -> io::Result<bool> {
-        let is_closed = self.0.is_symlink() && !self.0.exists();
-        if is_closed { self.arm().map(|()| true) } else { Ok(false) }
+        if self.is_closed() { self.arm().map(|()| true) } else { Ok(false) }
     }
 
     /// Starts the containers that the Engine has tried to start while the gate was closed.

@@ -4,12 +4,15 @@
 //! the containers. restic reads that copy while the service runs again. If there is no `room` for one, restic reads the data
 //! itself (`direct`). A `command` needs neither.
 //!
+//! `export` does the same for the archive of `volume backup`.
+//!
 //! `restore` puts data back, and `trial` starts a service on a backup. `repository` keeps the backups of another host, and `gate`
 //! keeps containers from starting on a removed one. `standby` has what differs for paths with `x-standby`. Start reading at `worker`.
 
 mod command;
 mod containers;
 mod direct;
+mod export;
 mod freeze;
 mod gate;
 mod moment;

@@ -78,6 +78,19 @@ impl Writers {
         Ok(Self { sources, runs, limit })
     }
 
+    /// Whether one of them runs.
+    pub(super) fn is_any_running(&self) -> bool {
+        self.runs.values().any(|run| run.process.is_some())
+    }
+
+    /// Whether a writer has started since these were found, even if it has ended again.
+    pub(super) async fn has_any_started(self, engine: &Docker) -> Result<bool> {
+        let after = Self::find(engine, self.sources, self.limit).await?.runs;
+        Ok(after
+            .iter()
+            .any(|(id, run)| self.runs.get(id).is_none_or(|before| run.is_new(Some(before)))))
+    }
+
     /// Whether a container is among both. They need one pause then, because the first to end would end both.
     pub(super) fn overlap(&self, other: &Self) -> bool {
         self.runs.keys().any(|id| other.runs.contains_key(id))

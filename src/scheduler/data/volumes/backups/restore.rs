@@ -265,7 +265,7 @@ impl Working<'_> {
             self.shelf.discard(&incoming).await?;
             let folder = self
                 .shelf
-                .create(&incoming, [(INCOMING.to_owned(), volume.clone())].into())
+                .create_unprunable(&incoming, [(INCOMING.to_owned(), volume.clone())].into())
                 .await?
                 .path;
             let target = folder.clone();

@@ -8,6 +8,8 @@
 //! | `backups/copies` | a link to `portolan-backups` |
 //! | `portolan-backups/PROJECT/SERVICE/` in the Engine's folder | the working copy, and what a restore has fetched |
 //! | `portolan-backup-test/` there | what a test has fetched |
+//! | `portolan-exports/ID/` there | the working copy of one `volume backup` |
+//! | `backups/exports` | a link to `portolan-exports` |
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
@@ -34,7 +36,7 @@ use super::freeze::thaw_all;
 use super::gate::Gate;
 use super::restore::delete;
 use super::room::Guard;
-use super::{repository, room};
+use super::{export, repository, room};
 use crate::files::{present, remove_all};
 use crate::volumes::pool::Pool;
 
@@ -45,11 +47,11 @@ const RESTIC_FOLDER: &str = "host";
 pub struct Backups {
     /// The folder with the files of projects.
     files: PathBuf,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     pool: Pool,
     /// Where the restic of the present work connects.
     listener: Mutex<Option<Arc<UnixListener>>>,
-    guard: Arc<Guard>,
+    pub(super) guard: Arc<Guard>,
 }
 
 /// One work, and what it needs.
@@ -102,6 +104,7 @@ impl Backups {
     pub(crate) fn new(files: &Path, pool: Pool, tasks: &Tasks) -> Self {
         let folder = files.with_file_name(FOLDER);
         thaw_all(files);
+        tasks.spawn_until_shutdown(export::delete_leftovers(&folder));
         let guard = Guard::new(folder.join("copies"));
         tasks.spawn_until_shutdown(Arc::clone(&guard).run());
         Self { files: files.to_owned(), folder, pool, listener: Mutex::default(), guard }
@@ -254,7 +257,7 @@ async fn probe(file: Option<String>) -> Result<Probe> {
     Ok(Probe { room, has_file })
 }
 
-async fn copies_root(shelf: &Shelf) -> Result<PathBuf> {
+pub(super) async fn copies_root(shelf: &Shelf) -> Result<PathBuf> {
     let root = shelf.engine.info().await?.docker_root_dir.unwrap_or_default();
     Ok(Path::new(&root).canonicalize()?.join("portolan-backups"))
 }

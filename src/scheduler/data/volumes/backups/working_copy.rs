@@ -87,6 +87,11 @@ impl WorkingCopy {
         ))
     }
 
+    /// Whether it was [given up](Self::give_up).
+    pub(super) fn lacks_room(&self) -> bool {
+        self.folder.join(NO_ROOM).exists()
+    }
+
     /// Writes the data to its disks.
     pub(super) fn sync_sources(&self) -> io::Result<()> {
         self.sources.values().try_for_each(|source| {
@@ -119,8 +124,7 @@ impl WorkingCopy {
             all += bytes;
             copied += if cloning_disk == Some(source.metadata()?.dev()) { 0 } else { bytes };
         }
-        Ok((!self.folder.join(NO_ROOM).exists() && room::fits(&self.folder, copied)?)
-            .then_some(all))
+        Ok((!self.lacks_room() && room::fits(&self.folder, copied)?).then_some(all))
     }
 
     /// Copies the data while the service runs. `None` if there is no room for that.

@@ -1,7 +1,7 @@
 //! The Engine's volumes and containers that have to do with a dataset.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -21,7 +21,7 @@ use super::gate::bind_options;
 use super::job::Job;
 use super::mounts::Mount;
 use crate::files::present;
-use crate::volumes::Shelf;
+use crate::volumes::shelf::{Shelf, sync_options};
 
 pub(super) fn label<'a>(container: &'a ContainerSummary, name: &str) -> Option<&'a str> {
     container.labels.as_ref()?.get(name).map(String::as_str)
@@ -83,18 +83,8 @@ pub(super) async fn bind_volume(
     if !is_bound_to(&volume, folder) {
         return Err(Fault::failed(format!("there is another volume {name} already")));
     }
+    // Without its options, it would be a plain, empty volume.
     Ok(sync_options(Path::new(&volume.mountpoint))?)
-}
-
-/// The Engine doesn't sync the options of a volume. If a power cut took them, it would be a plain, empty one.
-fn sync_options(mountpoint: &Path) -> io::Result<()> {
-    let options = mountpoint.with_file_name("opts.json");
-    for path in options.ancestors().take(3) {
-        if let Some(file) = present(File::open(path))? {
-            file.sync_all()?;
-        }
-    }
-    Ok(())
 }
 
 fn is_same_folder(one: &Path, other: &Path) -> io::Result<bool> {

@@ -23,7 +23,7 @@ use super::own_path::resolve;
 use super::programs::run;
 use super::room::Room;
 use crate::files::remove_all;
-use crate::volumes::{Seeds, Shelf, foreign_writer};
+use crate::volumes::{Parking, Protected, Seeds, Shelf, foreign_writer};
 
 fn copies(live: &Path, conversion: &Conversion) -> PathBuf {
     live.join(INCOMING).join(format!("{:016x}", conversion.id))
@@ -57,7 +57,9 @@ impl Job {
             }
             let number = label(&container, labels::COMPOSE_NUMBER).and_then(|n| n.parse().ok());
             self.seeds(service, number.unwrap_or(1)).add(plain)?;
-            docker::remove_container(shelf, &container).await?;
+            let id = container.id.as_deref().unwrap_or_default();
+            let removal = docker::remove_container(shelf, &container);
+            Box::pin(Parking::protect_during(id, Protected::All, removal)).await?;
             for name in bound {
                 drop(shelf.remove(&name).await); // another container of the replica may have it
             }

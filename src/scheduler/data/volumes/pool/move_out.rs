@@ -126,7 +126,8 @@ impl Job {
                     leaving.waiting_path(path)
                 }
                 Destination::Volume(volume) | Destination::Anonymous { volume, .. } => {
-                    shelf.create(&leaving.waiting_volume(volume), BTreeMap::new()).await?.path
+                    let waiting = leaving.waiting_volume(volume);
+                    shelf.create_unprunable(&waiting, BTreeMap::new()).await?.path
                 }
             };
             room::copy_out(&live.join(place), &waiting).await?;
@@ -233,7 +234,8 @@ impl Job {
                 shelf.set_aside(name).await?;
             }
         }
-        let volume = shelf.create(name, labels).await?;
+        let volume = shelf.create_destination(name, labels).await?;
+        volume.stamp_as_current().await?;
         fs::rename(&waiting.path, &volume.path)?;
         Ok(disk::sync_all(&volume.path)?)
     }
