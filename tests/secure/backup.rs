@@ -37,7 +37,9 @@ async fn hosts_come_back_to_a_cluster_that_is_rebuilt_from_a_backup() {
     let folder = tempfile::tempdir().unwrap();
     let [all, open] = ["all", "open"].map(|name| folder.path().join(name).display().to_string());
     assert!(!server.run(&["snapshot", "save", &all]).await.contains("only Consul's data"));
-    let (code, text) = server.open(&["snapshot", "save", &open]).await;
+    assert_eq!(server.open(&["snapshot", "save", &open]).await.0, 1);
+    assert!(!folder.path().join("open").exists());
+    let (code, text) = server.open(&["snapshot", "save", "--partial", &open]).await;
     assert_eq!((code, text.contains("only Consul's data")), (0, true), "{text}");
 
     server.run(&["node", "rm", "removed"]).await;

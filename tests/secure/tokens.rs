@@ -142,7 +142,7 @@ async fn assert_a_restore_keeps_tokens_on(server: &Member) {
     // The job of a Consul user has a token, and needs the tokens back.
     let job = format!("-token={}", server.token("job", r#"acl = "write""#).await.secret);
     let client = server.token("client", APP).await;
-    assert_eq!(server.open(&["snapshot", "save", &job, &file]).await.0, 0);
+    assert_eq!(server.open(&["snapshot", "save", "--partial", &job, &file]).await.0, 0);
     server.ask("DELETE", &format!("/v1/acl/token/{}", client.accessor), &json!({})).await;
     assert_eq!(server.open(&["snapshot", "restore", &job, &file]).await.0, 0);
     assert_eq!(server.send(&client.secret, "GET", "/v1/kv/app/a", "").await.status, 200);

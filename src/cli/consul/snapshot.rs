@@ -46,11 +46,15 @@ pub(super) enum Snapshot {
 /// standard output, and is valid only if the exit code is 0.
 ///
 /// In a secure cluster, only the admin socket of a server saves the networks and the identities of hosts.
-/// The data of etcd's and ZooKeeper's APIs needs that socket in every cluster.
+/// The data of etcd's and ZooKeeper's APIs needs that socket in every cluster. The command fails if the snapshot would lack
+/// such data, unless you pass --partial.
 #[derive(Debug, clap::Args)]
 pub(super) struct Save {
     #[command(flatten)]
     target: Servers,
+    /// Save what this caller may read, even if that is not all data.
+    #[arg(long)]
+    partial: bool,
     #[arg(value_name = "FILE")]
     args: Vec<String>,
 }
@@ -138,6 +142,11 @@ impl Save {
         }
         let answer = expect_snapshot(answer).await?;
         warn(&answer, console)?;
+        if answer.headers().contains_key(WARNING) && !self.partial {
+            return console.fail(
+                "Error saving snapshot: it would not be complete. --partial saves it anyway",
+            );
+        }
 
         let done = "Saved and verified snapshot to index";
         if is_output {
@@ -391,6 +400,19 @@ mod tests {
         let (code, _, err, requests) = COMMANDS.run_with(&["snapshot", "save", &name], &[]);
         let expected = format!("Error saving snapshot: {name} is not a regular file\n");
         assert_eq!((code, err, requests.len()), (1, expected, 0));
+    }
+
+    #[test]
+    fn a_partial_snapshot_needs_its_flag() {
+        let dir = tempfile::tempdir().unwrap();
+        let name = dir.path().join("s").display().to_string();
+        for (flag, expected) in [("-stale", "--partial"), ("-partial", "Error verifying")] {
+            let warning = format!("{}: This covers less\r\n", super::WARNING);
+            let answer = cli_base::fake_agent::response(200, &warning, "no archive");
+            let (code, _, err, _) =
+                COMMANDS.run_with_responses(&["snapshot", "save", flag, &name], vec![answer]);
+            assert!(code == 1 && err.contains(expected), "{err}");
+        }
     }
 
     #[test]

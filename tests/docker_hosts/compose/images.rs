@@ -79,7 +79,7 @@ fn images_secrets_and_files_travel() {
         );
         h1.run(&line).contains("sched/")
     };
-    assert_eq!(["", "-http-addr=127.0.0.1:8500"].map(has_projects), [true, false]);
+    assert_eq!(["", "--partial -http-addr=127.0.0.1:8500"].map(has_projects), [true, false]);
     let read = "compose exec -T reader cat /run/secrets/password /greeting /scratch/kept";
     app.shell("compose exec -T reader sh -c 'echo ! >/scratch/kept'");
     app.write("password", "second-secret,");
