@@ -1,5 +1,7 @@
 //! Starts the parts of backups that need this process: those on a server, and the retirement of a removed host.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ use super::scheduling::spawn_with_identity;
 
 /// The time between two looks at whether this host was removed.
 const PAUSE: Duration = Duration::from_secs(2);
-/// How long containers wait for a server. Without one they start, as they would on a single host.
+/// How long the start of a container waits for a server. The Engine answers no request meanwhile.
 const HOLD_MAX: Duration = Duration::from_secs(15);
 const HOLD_PAUSE: Duration = Duration::from_millis(50);
 
@@ -46,6 +48,14 @@ impl ThisServer for Server {
             seconds: base::time::wall_seconds(),
         };
         snapshot::pack(backup, SavedSpace::all(&self.replica, || ()), &peers, || ())
+    }
+
+    fn lasting_keys_hash(&self) -> u64 {
+        self.replica.lasting_keys_hash()
+    }
+
+    fn is_shared_path(&self, path: &Path, identities: &BTreeSet<String>) -> bool {
+        host::volumes::is_shared_path(path, identities)
     }
 
     fn secret(&self) -> String {
@@ -86,8 +96,10 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
     }
     let identity = local.identity.clone();
     let overlay = overlay.cloned();
+    let standing_of = overlay.clone();
     let set_standing =
-        move |standing| overlay.iter().for_each(|overlay| overlay.set_standing(standing));
+        move |standing| standing_of.iter().for_each(|overlay| overlay.set_standing(standing));
+    let shutdown = tasks.shutdown();
     let gate = Gate::in_folder(&local.data_dir);
     let began = base::time::now();
     set_standing(Standing::Asking);
@@ -96,6 +108,17 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
         while !is_confirmed() && !is_removed(&identity) && began.elapsed() < HOLD_MAX {
             sleep(HOLD_PAUSE).await;
         }
+
+        // Without a boot, the containers have run all along, and one more start changes nothing.
+        let refuses = gate.is_closed() && !is_confirmed() && !is_removed(&identity);
+        if refuses {
+            tracing::warn!("containers wait until a server has confirmed this host, because their data may have been restored elsewhere");
+            set_standing(Standing::Unconfirmed);
+            while !is_confirmed() && !is_removed(&identity) {
+                sleep(PAUSE).await;
+            }
+        }
+
         if is_removed(&identity) {
             return set_standing(Standing::Removed);
         }
@@ -107,6 +130,9 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
             while !docker::engine_runs() || Box::pin(gate.start_waiting()).await.is_err() {
                 sleep(PAUSE).await;
             }
+        }
+        if refuses && let Some(overlay) = overlay {
+            Box::pin(docker::restart_refused(overlay, shutdown)).await;
         }
     });
 }

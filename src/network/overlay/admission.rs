@@ -12,6 +12,8 @@ pub enum Standing {
     Member,
     /// It is asking a server. Containers wait with their start.
     Asking,
+    /// No server has answered since its boot, so it may have been removed. Containers don't start.
+    Unconfirmed,
     /// It was removed, and its services may run elsewhere. Containers don't start.
     Removed,
 }
@@ -26,8 +28,12 @@ impl Overlay {
     pub(super) async fn await_admission(&self) -> Result<(), &'static str> {
         let mut standing = self.inner.standing.subscribe();
         let known = standing.wait_for(|standing| *standing != Standing::Asking).await;
-        if known.is_ok_and(|standing| *standing == Standing::Removed) {
+        let known = known.map_or(Standing::Member, |standing| *standing);
+        if known == Standing::Removed {
             Err("this host was removed from its cluster")
+        } else if known == Standing::Unconfirmed {
+            // With the name of the driver in its error, the container is started later.
+            Err("no server has confirmed this host since its boot; \"portolan status\" says why")
         } else if self.stage() >= Stage::Sending && !has_wireguard() {
             Err("the cluster encrypts its traffic, and the kernel of this host has no WireGuard")
         } else {

@@ -6,6 +6,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -216,6 +217,22 @@ impl View {
     #[doc(hidden)]
     pub fn full_backup(&self) -> (Backup, Index) {
         copy_all(self.tables.read(), Scope::All)
+    }
+
+    /// A hash that changes when a client of any protocol changes a key that is meant to last, or a prepared query. Locks and
+    /// other keys that end with a session, a lease or a TTL don't count. This looks at each key, but at no value.
+    pub fn lasting_keys_hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        let tables = self.tables.read();
+        hasher.write_u64(tables.counters.last.prepared.0);
+        for entry in tables.kv.under("").filter(|entry| entry.session.is_none()) {
+            hasher.write_u64(entry.modify.0);
+        }
+
+        tables.spaces.machine::<etcd_v3::Keyspace>().hash_lasting_keys(&mut hasher);
+        tables.spaces.machine::<etcd_v2::Tree>().hash_lasting_keys(&mut hasher);
+        tables.spaces.machine::<zookeeper_tree::Tree>().hash_lasting_keys(&mut hasher);
+        hasher.finish()
     }
 
     /// A backup of some reserved keys and their sessions.

@@ -118,6 +118,11 @@ impl ClusterBackup {
                 if is_drill { "without" } else { "with" }
             );
         }
+        if is_drill {
+            for note in ask::<Vec<String>>(api, &BackupCommand::DrillNotes).await? {
+                console.print(cli_base::columns::shown(&note))?;
+            }
+        }
         ask::<()>(api, &BackupCommand::MoveTarget(self.target)).await?;
         let (agent, deadline) =
             (api.get_json::<Value>("agent/self", &[]).await?, Instant::now() + IDENTITY_MAX);

@@ -1,6 +1,7 @@
 //! Tests of rows, limits and time. `tests/etcd` compares the rules of requests with the real etcd.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher as _};
 
 use base::model::ClusterTime;
 use base::space::{Machine, RowChange};
@@ -164,4 +165,22 @@ fn rights_are_checked_when_an_operation_is_applied() {
     assert_eq!(store.write(delete("/a")), Err(Code::Unauthorized));
     let reply = store.apply(&Operation::Accounts(None, AccountChange::Disable));
     assert_eq!(reply, Reply::Accounts(Err(AccountRefusal::Unauthorized)));
+}
+
+#[test]
+fn only_nodes_without_a_ttl_are_lasting() {
+    let mut store = Store::default();
+    for (write, counts) in
+        [(put("/a"), true), (expiring("/lock", 9), false), (put("/a"), true), (delete("/a"), true)]
+    {
+        let before = lasting_hash(&store.tree);
+        store.write(write).unwrap();
+        assert_eq!(lasting_hash(&store.tree) != before, counts);
+    }
+}
+
+fn lasting_hash(tree: &Tree) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    tree.hash_lasting_keys(&mut hasher);
+    hasher.finish()
 }

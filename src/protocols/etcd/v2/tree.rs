@@ -1,6 +1,7 @@
 //! The state of the tree, and its part in replication.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::hash::Hasher;
 use std::sync::Arc;
 
 use base::model::{ClusterTime, Space};
@@ -44,6 +45,14 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// Feeds a hasher with what changes when a user, a role, or a node without a TTL does.
+    pub fn hash_lasting_keys(&self, hasher: &mut impl Hasher) {
+        hasher.write(&codec::to_bytes(&*self.accounts));
+        for node in self.nodes().into_all().filter(|node| node.expiry.is_none()) {
+            hasher.write_u64(node.modified);
+        }
+    }
+
     /// The index of the last change.
     pub fn index(&self) -> u64 {
         self.counters.index

@@ -1,5 +1,7 @@
 //! The state, and the ways to read it.
 
+use std::hash::Hasher;
+
 use base::space::RowChange;
 use bytes::Bytes;
 use etcd_proto::mvccpb::KeyValue;
@@ -8,7 +10,7 @@ use crate::auth::Auth;
 use crate::feed::Feed;
 use crate::history::History;
 use crate::leases::Leases;
-use crate::{Position, Row, State, Version, Versions};
+use crate::{KeyRange, Position, Row, State, Version, Versions};
 
 /// Everything that etcd's v3 API stores.
 #[derive(Default)]
@@ -23,6 +25,16 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
+    /// Feeds a hasher with what changes when a user, a role, or a key without a lease does.
+    pub fn hash_lasting_keys(&self, hasher: &mut impl Hasher) {
+        hasher.write_u64(self.auth.revision());
+        let now = self.next_position();
+        let live = self.history.range(KeyRange::new(&[], &[0])).filter_map(|key| key.before(now));
+        for version in live.filter(|version| version.fields().lease == 0) {
+            hasher.write_i64(version.revision());
+        }
+    }
+
     /// The current revision. It starts at 1.
     pub fn revision(&self) -> i64 {
         self.state.revision.max(self.last_written)

@@ -1,5 +1,7 @@
 //! What clients and operators read.
 
+use std::hash::Hasher;
+
 use zookeeper_proto::{Acl, ErrorCode, Id, Stat};
 
 use crate::node::Node;
@@ -9,6 +11,14 @@ impl Tree {
     /// The number of the last write.
     pub fn zxid(&self) -> i64 {
         self.state.zxid
+    }
+
+    /// Feeds a hasher with what changes when a persistent node or its ACL does.
+    pub fn hash_lasting_keys(&self, hasher: &mut impl Hasher) {
+        for node in self.nodes.iter().filter(|node| node.lifetime.is_none()) {
+            hasher.write_i64(node.versions.mzxid);
+            hasher.write_i32(node.versions.aversion);
+        }
     }
 
     /// All events after this zxid, in their order. `None` if some are no longer kept.

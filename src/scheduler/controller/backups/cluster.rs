@@ -22,7 +22,7 @@ use super::handle::{Backups, Records};
 use super::upkeep::{damage_in, require_passed_check};
 use crate::store;
 
-const KEEP: [(&str, u32); 2] = [("last", 10), ("daily", 14)];
+const KEEP: [(&str, u32); 3] = [("last", 10), ("hourly", 24), ("daily", 14)];
 /// Maximum number of hosts that are asked for an image or for files.
 const SOURCES_MAX: usize = 8;
 /// How long the host of a rebuilt cluster may take to report itself again.

@@ -9,7 +9,7 @@ use fleet_types::State;
 use fleet_types::api::Change;
 use fleet_types::backups::{
     ATTEMPTS, Attempts, BackupCommand, Choice, RestoreRequest, SERVICE, SETTINGS, ServiceRecord,
-    Settings, Task, deployed, jobs, services,
+    Settings, Task, deployed, drill_notes, jobs, services,
 };
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -38,6 +38,23 @@ impl Backups {
             self.store_settings(None)
                 .await
                 .map_err(|error| AdminError::Refused(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a change that could give a drill's containers a way outside.
+    ///
+    /// # Errors
+    ///
+    /// If this cluster is a drill, or the store can't be reached.
+    pub async fn check_drill(&self, change: &Change) -> std::result::Result<(), AdminError> {
+        if !matches!(change, Change::Up(_) | Change::Rollback(_)) {
+            return Ok(());
+        }
+        let settings = store::records::<Settings>(&self.admin.client, SETTINGS).list().await?;
+        if settings.values().any(|stored| stored.value.is_drill) {
+            let why = "this cluster is a drill, and runs only what its backup has; \"compose exec\" works";
+            return Err(AdminError::Refused(why.to_owned()));
         }
         Ok(())
     }
@@ -117,6 +134,7 @@ impl Backups {
             Command::RecoverOnly(request) => json!(self.recover(&request).await?),
             Command::HandOver(host) => json!(Box::pin(self.hand_over(state, &host)).await?),
             Command::IsDrill => json!(settings.is_drill),
+            Command::DrillNotes => json!(drill_notes(settings)),
             Command::Rebuild | Command::PrepareRestore(..)
                 if self.server.hosts().iter().any(|host| *host != self.admin.name) =>
             {

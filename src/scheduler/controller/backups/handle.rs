@@ -1,7 +1,7 @@
 //! What all parts of backups need on a server.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use backup_planner::{NoRestore, parts};
@@ -23,6 +23,10 @@ pub trait ThisServer: Send + Sync {
     fn hosts(&self) -> Vec<String>;
     /// The full backup of the cluster, as an archive. This blocks.
     fn archive(&self) -> Box<dyn std::io::Read + Send>;
+    /// A hash of the clients' keys that a restore needs. This blocks.
+    fn lasting_keys_hash(&self) -> u64;
+    /// Whether another machine has this path too. `identities` are those that backups have noted. This blocks.
+    fn is_shared_path(&self, path: &Path, identities: &BTreeSet<String>) -> bool;
     /// A new random secret.
     fn secret(&self) -> String;
 }

@@ -1,12 +1,14 @@
 //! Runs the jobs that are due, while this server leads Raft. A new leader begins them again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::lifecycle::Shutdown;
 use base::time;
 use client::{Client, Collection, Raw};
 use engines::backups::{Repository, Result, Work, failure};
+use engines::volumes::on_thread;
 use fleet_types::State;
 use fleet_types::backups::{
     ATTEMPTS, Attempts, Fingerprint, Job, SETTINGS, Task, jobs, saving_host, together,
@@ -24,6 +26,8 @@ use crate::store;
 const TICK: Duration = Duration::from_secs(1);
 /// The pause between two reads of all records. The store has to scan them for each.
 const FINGERPRINT_PAUSE: Duration = Duration::from_secs(5);
+/// The pause between two looks at the keys of clients. Writes wait while the store goes through them.
+const KEYS_PAUSE: Duration = Duration::from_mins(1);
 /// Maximum number of batches that run at the same time.
 const RUNNING_MAX: usize = 8;
 /// Maximum length of a stored failure, in characters.
@@ -72,6 +76,7 @@ impl Backups {
         // Without the first fingerprint, the cluster would look changed to every new leader.
         let mut fingerprints = fingerprints(&self.admin.client);
         state.backups.fingerprint = fingerprints.next().await.unwrap_or_default();
+        let mut next_look_at_keys = time::now();
 
         loop {
             tokio::select! {
@@ -89,6 +94,13 @@ impl Backups {
             }
             if !self.leads().await {
                 return;
+            }
+            if state.backups.settings.target.is_some() && time::now() >= next_look_at_keys {
+                let server = Arc::clone(&self.server);
+                if let Ok(hash) = on_thread(move || Ok(server.lasting_keys_hash())).await {
+                    state.backups.keys_hash = hash;
+                    next_look_at_keys = time::now() + KEYS_PAUSE;
+                }
             }
             for (name, batch) in due(&state, &busy) {
                 busy.insert(name.clone(), batch.clone());

@@ -5,12 +5,14 @@
 //!
 //! A `restore` and a `recovery` write no repository, and run on the server that has got the command, each in its `turn`. `target`
 //! sets the target and keeps histories apart, and `handover` saves the repositories on a host that is removed.
+//! `drill` keeps a cluster that was restored for a trial from the outside.
 //!
 //! Start reading at `lead`.
 
 mod cluster;
 mod commands;
 mod copies;
+mod drill;
 mod handle;
 mod handover;
 mod lead;

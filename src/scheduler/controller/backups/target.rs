@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
-use base::model::{Backup, DATACENTERS_PREFIX, KvEntry, SCHEDULER_PREFIX};
+use base::model::{Backup, KvEntry, SCHEDULER_PREFIX};
 use client::Raw;
 use engines::backups::{Fault, Histories, Repository, Restic, Result, failure};
+use engines::volumes::on_thread;
 use fleet_types::State;
 use fleet_types::backups::{
     self, ATTEMPTS, Attempts, History, Machine, REPOSITORY, SERVICE, SETTINGS, Settings, Target,
@@ -19,13 +21,12 @@ use super::handle::{Backups, Records};
 use crate::admin::AdminError;
 use crate::store;
 
-/// The beginning of the keys of all records of backups, and of those of alerts.
+/// The beginning of the keys of all records of backups.
 const OF_BACKUPS: &str = "backup/";
-const OF_ALERTS: &str = "alert/";
 
 impl Backups {
     /// Changes a full backup before it replaces this cluster's state, so that the cluster is never a second writer of the
-    /// backup's history. A drill also gets no webhooks and no links.
+    /// backup's history. A drill also gets nothing that leads outside.
     ///
     /// # Errors
     ///
@@ -51,6 +52,10 @@ impl Backups {
             return Err(AdminError::Refused("a later release has saved this backup".to_owned()));
         }
         restored.take_into(&present);
+        if restored.settings.is_drill {
+            let left_out = self.confine(backup, &restored).await?;
+            restored.settings.left_out.extend(left_out);
+        }
         let mut changed = BTreeMap::from([(SETTINGS.to_owned(), Raw::of(&restored.settings))]);
         changed.extend(
             restored
@@ -71,11 +76,6 @@ impl Backups {
         if restored.settings.history().number.is_none() {
             backup.kv.retain(|entry| !name(entry).starts_with(ATTEMPTS));
         }
-        if restored.settings.is_drill {
-            backup.kv.retain(|entry| {
-                !name(entry).starts_with(OF_ALERTS) && !entry.key.starts_with(DATACENTERS_PREFIX)
-            });
-        }
         for (key, Raw(value)) in changed {
             backup.kv.push(KvEntry {
                 key: format!("{SCHEDULER_PREFIX}{key}").into(),
@@ -85,6 +85,28 @@ impl Backups {
         }
         backup.kv.sort_by(|one, other| one.key.cmp(&other.key));
         Ok(())
+    }
+
+    /// Makes a backup that of a drill. This needs a thread, because a file server may not answer.
+    async fn confine(
+        &self,
+        backup: &mut Backup,
+        restored: &backups::Records,
+    ) -> std::result::Result<BTreeMap<String, String>, AdminError> {
+        let mut entries = std::mem::take(&mut backup.kv);
+        let restored = restored.clone();
+        let server = Arc::clone(&self.server);
+        let confining = on_thread(move || {
+            let all = restored.services.values();
+            let identities = all.flat_map(|record| record.last.identities.clone()).collect();
+            let is_shared = |path: &Path| server.is_shared_path(path, &identities);
+            let left_out = super::drill::confine(&mut entries, &restored, &is_shared);
+            Ok((entries, left_out))
+        });
+        let (entries, left_out) =
+            confining.await.map_err(|error| AdminError::Refused(error.to_string()))?;
+        backup.kv = entries;
+        Ok(left_out)
     }
 
     pub(super) async fn change_history(&self, change: impl Fn(&mut History)) -> Result {

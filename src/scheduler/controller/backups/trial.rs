@@ -97,6 +97,7 @@ impl Backups {
         };
         let may_stand_in = |host: &Machine| {
             trial.read_paths.is_empty()
+                && meets_constraints(state, &trial.data.name(), &host.name)
                 && !state.is_drained(&host.name)
                 && architecture(host) == architecture(own)
         };
@@ -109,10 +110,17 @@ impl Backups {
             }
         }
         Err(failure(format!(
-            "no host that could run the test is up, has this release, and has {} free",
+            "no host that may run the service is up, has this release, and has {} free",
             size(needed)
         )))
     }
+}
+
+/// Whether the service `name` may run on a host. The constraints may be what keeps its data and secrets from others.
+fn meets_constraints(state: &State, name: &str, host: &str) -> bool {
+    let mut constraints =
+        deployed(state, name).into_iter().flat_map(|service| &service.placement.constraints);
+    constraints.all(|constraint| state.meets(host, constraint))
 }
 
 fn describe(
@@ -182,5 +190,31 @@ fn make_first_copy(template: &mut Template) {
         for text in texts {
             *text = text.as_str().map(|text| text.replace(SLOT, "1")).into();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fleet_types::{Attribute, Constraint};
+
+    use super::*;
+
+    #[test]
+    fn a_host_that_the_constraints_exclude_runs_no_test() {
+        let mut state = State::default();
+        state
+            .hosts
+            .extend(["h1", "h2"].map(|name| (name.to_owned(), fleet_types::Host::default())));
+        let services = &mut state.projects.entry("shop".to_owned()).or_default().services;
+        let constraints = &mut services.entry("db".to_owned()).or_default().placement.constraints;
+        constraints.push(Constraint {
+            attribute: Attribute::Hostname,
+            is_equal: false,
+            value: "h2".into(),
+        });
+        assert_eq!(
+            ["h1", "h2"].map(|host| meets_constraints(&state, "shop/db", host)),
+            [true, false]
+        );
     }
 }

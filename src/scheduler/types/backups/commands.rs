@@ -36,6 +36,8 @@ pub enum BackupCommand {
     PrepareRestore(Target, bool),
     /// The answer is whether this cluster is a drill.
     IsDrill,
+    /// The answer has sentences on what a drill does without.
+    DrillNotes,
     /// Backs up the cluster's state. The answer is that of [`Self::Now`].
     SaveCluster,
     /// Calls the doubts about the last backup of a service harmless.

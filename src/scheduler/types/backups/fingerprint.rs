@@ -4,7 +4,7 @@
 //! changes without a command, and what a restored cluster finds out again. Forgetting one of those costs backups, but no data.
 //!
 //! The keys of Consul's clients, the catalog, etcd and ZooKeeper are no records. They can be large and change all the time,
-//! so they are only in the daily backup, and in those that records cause.
+//! so keys have a [hash of their own](super::Records::keys_hash), which causes backups less often. The catalog causes none.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ const OF_SCHEDULER: &[Exception] = &[
     (keys::RISK, Needed::Nothing),
     (keys::ROUND, Needed::Nothing),
     (keys::STANDBY, Needed::AllBut(&["revision", "misfit", "failure", "failed_at"])),
-    (keys::VOLUME, Needed::AllBut(&["data"])),
+    (keys::VOLUME, Needed::AllBut(&["data", "stamp"])),
     (volumes::KEY, Needed::AllBut(&["list"])),
     ("alert/hook/", Needed::AllBut(&["outbox"])),
     ("alert/ledger", Needed::Nothing),

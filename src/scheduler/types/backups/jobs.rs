@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::copies::{copies_to_save, copy_to_restore};
-use super::records::{Attempts, Machine, Method, Place, Test};
+use super::records::{Attempts, Machine, Method, Place, Records, Test};
 use crate::state::State;
 
 const DAY: u64 = 24 * 3600;
@@ -12,6 +12,12 @@ const DAY: u64 = 24 * 3600;
 const SETTLING: u64 = 60;
 /// The shortest pause between two backups of the cluster. With the time to notice a change and to save it, that makes a minute.
 const CLUSTER_PAUSE: u64 = 40;
+/// The same if only keys of clients have changed. Those may change all the time, and each backup has all of them.
+const KEYS_PAUSE: u64 = 150;
+/// In the basis of the cluster's backup, the hash of the keys follows this sign.
+const BEFORE_KEYS: char = ' ';
+/// The cluster's repository is also pruned after so many backups, so that changing keys don't fill the target.
+const BACKUPS_A_PRUNE: u64 = 50;
 const WEEK: u64 = 7 * DAY;
 /// The longest pause after a failed backup, and after one that stops its service.
 const RETRY_MAX: u64 = 300;
@@ -83,8 +89,13 @@ impl Job {
         let (last, pause) = if attempts.requested > attempts.answered {
             return true;
         } else if attempts.basis != self.basis {
-            let has_saved_cluster = self.task == Task::Cluster && attempts.ended > 0;
-            let pause = if has_saved_cluster { CLUSTER_PAUSE } else { SETTLING };
+            let pause = if self.task != Task::Cluster || attempts.ended == 0 {
+                SETTLING
+            } else if without_keys(&attempts.basis) == without_keys(&self.basis) {
+                KEYS_PAUSE
+            } else {
+                CLUSTER_PAUSE
+            };
             (attempts.ended.max(attempts.since), self.every.min(pause))
         } else if attempts.failure.is_some() {
             (attempts.ended, self.retry)
@@ -99,6 +110,10 @@ impl Job {
         let waited = now.saturating_sub(attempts.succeeded.unwrap_or(attempts.since));
         waited > self.every.saturating_mul(2).saturating_add(LATE)
     }
+}
+
+fn without_keys(basis: &str) -> &str {
+    basis.split_once(BEFORE_KEYS).map_or(basis, |(records, _)| records)
 }
 
 /// The one machine with the data of a service. `None` if there is none yet, or if each copy has its own paths or
@@ -160,9 +175,14 @@ pub fn jobs(state: &State) -> BTreeMap<String, Job> {
     let of_host = add_service_jobs(state, &mut jobs);
     let seldom = |task, worker, every| Job::new(task, worker, every, String::new());
     if state.backups.settings.target.is_some() {
-        let basis = state.backups.fingerprint.clone();
+        let Records { fingerprint, keys_hash, settings, .. } = &state.backups;
+        let basis = format!("{fingerprint}{BEFORE_KEYS}{keys_hash:x}");
         jobs.insert("cluster".to_owned(), Job::new(Task::Cluster, None, DAY, basis));
-        jobs.insert("prune/cluster".to_owned(), seldom(Task::Prune(None), None, DAY));
+        let mut prune = seldom(Task::Prune(None), None, DAY);
+        if let rounds @ 1.. = settings.history().last / BACKUPS_A_PRUNE {
+            prune.basis = rounds.to_string();
+        }
+        jobs.insert("prune/cluster".to_owned(), prune);
         jobs.insert("check/cluster".to_owned(), seldom(Task::Check(None), None, WEEK));
     }
     for (key, record) in &state.backups.repositories {
@@ -278,5 +298,37 @@ mod tests {
             );
         }
         assert!(!job.is_late(&done, 17_800) && job.is_late(&done, 17_801));
+    }
+
+    /// How long after its last run a job of the cluster is due, once the state has changed.
+    fn pause_after(name: &str, change: impl FnOnce(&mut Records)) -> Option<u64> {
+        let mut state = State::default();
+        state.backups.settings.target = Some(crate::backups::Target::default());
+        let basis = jobs(&state)[name].basis.clone();
+        let done = Attempts { ended: 1, succeeded: Some(1), basis, ..Attempts::default() };
+        change(&mut state.backups);
+        let job = &jobs(&state)[name];
+        (0..=DAY).find(|pause| job.is_due(&done, 1 + pause))
+    }
+
+    #[test]
+    fn changed_keys_are_backed_up_within_minutes() {
+        assert_eq!(pause_after("cluster", |_| {}), Some(DAY));
+        assert_eq!(pause_after("cluster", |records| records.keys_hash = 1), Some(KEYS_PAUSE));
+        let change_both = |records: &mut Records| {
+            records.keys_hash = 1;
+            records.fingerprint = "a".into();
+        };
+        assert_eq!(pause_after("cluster", change_both), Some(CLUSTER_PAUSE));
+    }
+
+    #[test]
+    fn many_backups_of_the_cluster_are_pruned_early() {
+        for (last, expected) in [(BACKUPS_A_PRUNE - 1, DAY), (BACKUPS_A_PRUNE, SETTLING)] {
+            let count = |records: &mut Records| {
+                records.settings.change_history(|history| history.last = last);
+            };
+            assert_eq!(pause_after("prune/cluster", count), Some(expected));
+        }
     }
 }

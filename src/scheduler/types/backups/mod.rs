@@ -19,7 +19,8 @@
 //! takes the services of its project with a shorter one along. A `command` runs just before their common moment. Unneeded data is
 //! deleted daily. The sizes that `status` shows for volumes without a backup may be six hours old.
 //!
-//! The cluster is backed up daily, and within a minute after the [`Fingerprint`] of its records has changed.
+//! The cluster is backed up daily, and within a minute after the [`Fingerprint`] of its records has changed. Changed
+//! keys of clients are noticed within a minute, and saved at most 150 s after the last backup.
 //!
 //! # The pause
 //!
@@ -57,6 +58,8 @@ pub use records::{
     ATTEMPTS, Attempts, Keep, Machine, Method, Place, REPOSITORY, Records, RepositoryRecord, Rule,
     SERVICE, SETTINGS, ServiceRecord, Settings, Target, Test, TestDepth, deployed,
 };
-pub use report::{age, circumstances, doubts, last_of_volume, notes, problems, services, size};
+pub use report::{
+    age, circumstances, doubts, drill_notes, last_of_volume, notes, problems, services, size,
+};
 pub use restore::{Choice, RestorePlan, RestoreRequest, RestoreStep};
 pub use saved::{Doubt, Part, Saved};

@@ -79,6 +79,9 @@ pub struct Settings {
     pub histories: BTreeMap<String, History>,
     /// Whether the cluster was restored for a trial. It then has no effect on anything outside.
     pub is_drill: bool,
+    /// The services that a drill has left out as `PROJECT/SERVICE`, each with its way outside in words.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub left_out: BTreeMap<String, String>,
     /// The target from which the cluster is about to be restored. The restored records may have another address for it.
     pub source: Option<Target>,
 }
@@ -319,6 +322,8 @@ pub struct Records {
     pub attempts: BTreeMap<String, Attempts>,
     /// The text of the [`Fingerprint`](super::Fingerprint). It is no record, and only the leader's loop for backups knows it.
     pub fingerprint: String,
+    /// The same for the keys of Consul's, etcd's and ZooKeeper's clients.
+    pub keys_hash: u64,
 }
 
 impl Records {

@@ -6,7 +6,7 @@ pub use units::size::in_sentence as size;
 
 use super::commands::ServiceBackup;
 use super::jobs::{Job, Task, jobs};
-use super::records::deployed;
+use super::records::{Settings, deployed};
 use super::saved::{Part, Saved};
 use crate::problem::Problem;
 use crate::state::State;
@@ -137,7 +137,7 @@ pub fn notes(state: &State) -> Vec<String> {
         services.iter().filter_map(|own| Some((&own.name, own.last.as_ref()?))).collect();
     let mut notes = Vec::new();
     if state.backups.settings.is_drill {
-        notes.push("This cluster is a drill: it makes no backup, orders no certificate and runs no x-cron.".to_owned());
+        notes.extend(drill_notes(&state.backups.settings));
     }
     for (name, last) in saved.iter().take(NAMED_MAX) {
         let parts: Vec<_> =
@@ -195,6 +195,16 @@ pub fn notes(state: &State) -> Vec<String> {
         notes.push(format!("This data has no backup: {}{more}.", names.join(", ")));
     }
     notes
+}
+
+/// Sentences on what a drill does without.
+pub fn drill_notes(settings: &Settings) -> Vec<String> {
+    let general = "This cluster is a drill: it makes no backup, orders no certificate and runs no x-cron. Its containers reach \
+                   only each other, and publish no ports.";
+    let services = settings.left_out.iter();
+    let services =
+        services.map(|(name, why)| format!("The drill leaves out {name}, because {why}."));
+    [general.to_owned()].into_iter().chain(services).collect()
 }
 
 /// The time since `then`, as in "12 min".

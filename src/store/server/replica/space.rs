@@ -94,6 +94,11 @@ impl Replica {
         SpaceHandle { replica: self.clone(), progress, machine: PhantomData }
     }
 
+    /// A hash of this server's keys of all protocols, without locks and other keys that end by themselves. It reads all keys.
+    pub fn lasting_keys_hash(&self) -> u64 {
+        self.inner.view.lasting_keys_hash()
+    }
+
     /// Whether every server of the cluster has etcd's keyspaces. False until this server knows the others.
     pub fn serves_spaces(&self) -> bool {
         self.serves(Space::ETCD)

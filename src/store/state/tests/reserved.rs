@@ -53,6 +53,30 @@ fn an_empty_prefix_leaves_out_reserved_keys() {
 }
 
 #[test]
+fn only_the_unlocked_keys_of_clients_are_lasting() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut store, view) = Store::open(dir.path()).unwrap();
+    let mut place = 0;
+    let verb = KvVerb::Set { value: "x".into(), flags: 0 };
+    let own = Command::Kv(KvOp { key: format!("{RESERVED_PREFIX}live/h1"), verb });
+    let parse = |line| command(line).expect("a command");
+    for (command, counts) in [
+        (own, false),
+        (parse("register n1 10.0.0.1"), false),
+        (parse("session s1 n1"), false),
+        (parse("lock leader 1 s1"), false),
+        (parse("set a 1"), true),
+        (parse("set a 2"), true),
+        (Command::Kv(KvOp { key: "a".to_owned(), verb: KvVerb::Delete }), true),
+    ] {
+        let before = view.lasting_keys_hash();
+        apply(&mut store, &mut place, std::slice::from_ref(&command));
+        assert_eq!(view.lasting_keys_hash() != before, counts, "{command:?}");
+    }
+    assert_eq!(keys(&view, ""), ["leader".into()]);
+}
+
+#[test]
 fn a_restore_leaves_the_named_keys_with_their_sessions() {
     restore_around_named_keys(|saved, names, _| saved.keep_present(names));
 }

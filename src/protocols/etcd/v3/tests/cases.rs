@@ -1,10 +1,12 @@
 //! Large data, time, the quota, restores and limits.
 
+use std::hash::{DefaultHasher, Hasher as _};
+
 use base::space::Machine as _;
 use etcd_proto::Error;
 use etcd_proto::etcdserverpb::compare::TargetUnion;
 use etcd_proto::etcdserverpb::request_op::Request;
-use etcd_proto::etcdserverpb::{Compare, RangeRequest};
+use etcd_proto::etcdserverpb::{Compare, PutRequest, RangeRequest};
 
 use super::fixture::{Fixture, all_of, bytes, delete, put, range, txn};
 use crate::{Applied, Keyspace, Operation, Row, State, Step, validate};
@@ -232,4 +234,27 @@ fn validation_finds_duplicates_and_deep_nesting() {
         assert_eq!(validate(&request, 128), expected, "{request:?}");
     }
     assert_eq!(Fixture::default().run(nested(48)).revision, 2);
+}
+
+#[test]
+fn only_keys_without_a_lease_are_lasting() {
+    let mut fixture = with_keys(2);
+    fixture.grant(3, 60).expect("a lease");
+    let leased = PutRequest { key: bytes("lock"), lease: 3, ..PutRequest::default() };
+    for (request, counts) in [
+        (Request::RequestPut(leased), false),
+        (delete("lock", ""), false),
+        (put("k00000", "new"), true),
+        (delete("k00001", ""), true),
+    ] {
+        let before = lasting_hash(&fixture.keyspace);
+        fixture.run(request.clone());
+        assert_eq!(lasting_hash(&fixture.keyspace) != before, counts, "{request:?}");
+    }
+}
+
+fn lasting_hash(keyspace: &Keyspace) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    keyspace.hash_lasting_keys(&mut hasher);
+    hasher.finish()
 }

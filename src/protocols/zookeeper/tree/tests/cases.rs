@@ -1,5 +1,7 @@
 //! Single cases.
 
+use std::hash::{DefaultHasher, Hasher as _};
+
 use base::space::Machine;
 use zookeeper_proto::CreateMode::{Container, Ephemeral, Persistent, PersistentSequential, Ttl};
 use zookeeper_proto::{Acl, ErrorCode, Id, Stat};
@@ -148,4 +150,25 @@ fn an_import_keeps_the_counter_of_sequential_nodes() {
     assert!(
         matches!(created, Ok(Outcome::Created(path, stat)) if path == "/a/1073741825" && stat.czxid > 9 << 32)
     );
+}
+
+#[test]
+fn only_persistent_nodes_are_lasting() {
+    let mut fixture = Fixture::new();
+    for (op, counts) in [
+        (create("/a", Persistent), true),
+        (create("/a/locks", Container), false),
+        (create("/a/locks/own", Ephemeral), false),
+        (set("/a", "new"), true),
+    ] {
+        let before = lasting_hash(&fixture.tree);
+        fixture.one(op).unwrap();
+        assert_eq!(lasting_hash(&fixture.tree) != before, counts);
+    }
+}
+
+fn lasting_hash(tree: &Tree) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    tree.hash_lasting_keys(&mut hasher);
+    hasher.finish()
 }
