@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use base::model::{CheckStatus, Execution, Instance, Node, Unresolved, shuffle};
+use base::model::{CheckStatus, Execution, Instance, NAMED_IN_META, Node, Unresolved, shuffle};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{NS, PTR, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
@@ -29,13 +29,25 @@ pub(super) fn service(
     instances: &[Instance],
     tag: Option<&str>,
 ) -> Response {
-    let is_wanted =
-        |instance: &&Instance| is_healthy(instance, context.options) && has_tag(instance, tag);
-    let mut wanted: Vec<&Instance> = instances.iter().filter(is_wanted).collect();
+    let mut wanted: Vec<&Instance> =
+        instances.iter().filter(|instance| has_tag(instance, tag)).collect();
+    // Unhealthy instances count too, so that a failure sends no client to another project.
+    if are_of_several_projects(&wanted) {
+        return nonexistent(context);
+    }
+
+    wanted.retain(|instance| is_healthy(instance, context.options));
     let Some(first) = wanted.first() else { return nonexistent(context) };
     let ttl = context.options.service_seconds(&first.service.name.to_lowercase());
     shuffle(&mut wanted, context.seed);
     of_instances(context, wanted.into_iter(), ttl)
+}
+
+/// Whether the instances only happen to have the same name, as the `db` of production and that of a preview.
+fn are_of_several_projects(instances: &[&Instance]) -> bool {
+    let mut projects =
+        instances.iter().filter_map(|instance| instance.service.meta.get(NAMED_IN_META));
+    projects.next().is_some_and(|first| projects.any(|other| other != first))
 }
 
 /// Answers with the result of a prepared query. `instances` are in the order of the answer.
@@ -352,6 +364,29 @@ mod tests {
             lines.extend(section);
         }
         lines
+    }
+
+    #[test]
+    fn a_name_of_two_projects_needs_the_tag_of_one() {
+        let of_project = |project: &str, status: &str| {
+            let mut instance = instance(&format!("n/10.0.0.1//80/{status}/{project}"));
+            let service = Arc::make_mut(&mut instance.service);
+            service.meta.insert(NAMED_IN_META.to_owned(), project.to_owned());
+            instance
+        };
+        let all = [
+            of_project("shop", "passing"),
+            of_project("shop", "passing"),
+            of_project("preview", "critical"),
+        ];
+        let fixture = Fixture::new(Options::default());
+        for (instances, tag, expected) in [
+            (&all[..], None, ResponseCode::NXDomain),
+            (&all[..], Some("shop"), ResponseCode::NoError),
+            (&all[..2], None, ResponseCode::NoError),
+        ] {
+            assert_eq!(service(fixture.context(RecordType::A), instances, tag).code, expected);
+        }
     }
 
     struct Fixture {

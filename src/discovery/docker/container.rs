@@ -171,7 +171,7 @@ impl Container {
 }
 
 /// The label of the containers that Portolan runs for Compose projects.
-const COPY_LABEL: &str = "portolan.instance";
+pub(super) const COPY_LABEL: &str = "portolan.instance";
 
 /// Each copy of a Compose service is in the catalog. One without ports has the port 0, at its own address
 /// or else at that of the host.

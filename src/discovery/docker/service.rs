@@ -12,11 +12,11 @@ use base::codec;
 use base::container_naming::ContainerNaming;
 use base::go_format::GoError;
 use base::limits::{BODY_BYTES_MAX, META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
-use base::model::{CONTAINER_META, CheckKind, CheckStatus, Service};
+use base::model::{CONTAINER_META, CheckKind, CheckStatus, NAMED_IN_META, Service};
 use definitions::{CheckDraft, DefinitionError, complete_service};
 
 use super::check::{self, Target};
-use super::container::{Container, ContainerPort};
+use super::container::{COPY_LABEL, Container, ContainerPort};
 use super::place::{NoService, Place, Places, is_unspecified};
 use super::settings::{Settings, split_list};
 use super::traefik::{self, Registered};
@@ -201,13 +201,19 @@ impl<'a> Port<'a> {
                 && value.len() <= META_VALUE_BYTES_MAX
         };
         let found = settings.iter().filter(|(name, value)| is_own(name) && fits(name, value));
-        let found = found.take(META_PAIRS_MAX - 3); // the pairs below have room too
+        let found = found.take(META_PAIRS_MAX - 4); // the pairs below have room too
         let mut meta: BTreeMap<_, _> =
             found.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         meta.insert(CONTAINER_META.to_owned(), self.container.short_id().to_owned());
         for name in ["project", "service"] {
             let value = labels.get(&format!("com.docker.compose.{name}"));
             meta.extend(value.map(|value| (format!("compose-{name}"), value.clone())));
+        }
+        if labels.contains_key(COPY_LABEL)
+            && self.settings.get("name").is_none()
+            && let Some(project) = labels.get("com.docker.compose.project")
+        {
+            meta.insert(NAMED_IN_META.to_owned(), project.clone());
         }
         meta
     }
@@ -502,6 +508,16 @@ mod tests {
         let want = ["compose-project=shop", "docker-container=0123456789ab", "region=eu"];
         assert_eq!(meta(ContainerNaming::Compose), want);
         assert!(meta(ContainerNaming::Registrator).contains(&"password=secret".to_owned()));
+    }
+
+    #[test]
+    fn a_deployed_service_has_its_name_only_in_its_project_unless_it_chooses_one() {
+        let labels = [(COPY_LABEL, "1"), ("com.docker.compose.project", "shop")];
+        for (settings, expected) in [(&[][..], Some("shop")), (&[("SERVICE_NAME", "web")], None)] {
+            let one = container(settings, &labels, &[("80/tcp", "0.0.0.0")]);
+            let found = services(&one, &options(ContainerNaming::Compose)).remove(0).1.unwrap();
+            assert_eq!(found.service.meta.get(NAMED_IN_META).map(String::as_str), expected);
+        }
     }
 
     #[test]

@@ -67,6 +67,9 @@ pub struct ServiceKey {
 
 /// The metadata of a service that names the container to which it belongs.
 pub const CONTAINER_META: &str = "docker-container";
+/// The key of a service's metadata with the deployed project in whose Compose file it has its name. Other projects may use the
+/// same name for something else.
+pub const NAMED_IN_META: &str = "named-in-project";
 
 /// How the keys of a node's metadata begin under which its agent reports a problem of its host.
 pub const PROBLEM_META: &str = "portolan-problem-";

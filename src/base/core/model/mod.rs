@@ -39,8 +39,8 @@ pub use answer::{Answer, Read};
 pub use autopilot::{Autopilot, ServerHealth};
 pub use backup::{Backup, KEPT_KEYS};
 pub use catalog::{
-    CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, Node, NodeServices,
-    PORT_PROBLEM, PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
+    CONTAINER_META, Check, CheckDefinition, CheckKind, CheckStatus, Instance, NAMED_IN_META, Node,
+    NodeServices, PORT_PROBLEM, PROBLEM_META, Service, ServiceAddress, ServiceKey, Weights,
 };
 pub use command::{
     COMMANDS, CheckUpdate, Command, Deregistration, Envelope, KvOp, KvVerb, Registration, Renewal,
