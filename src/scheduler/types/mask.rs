@@ -17,8 +17,8 @@ use crate::redact;
 use crate::saved_logs::{LogQuery, SavedLog};
 use crate::secrets::Secrets;
 
-/// A shorter value is no password, and would match ordinary words and numbers.
-pub const MASKED_BYTES_MIN: usize = 6;
+/// The length of a PIN. A shorter value would match ordinary words and numbers, whose gaps would then show it.
+pub const MASKED_BYTES_MIN: usize = 4;
 /// A longer line of a value is searched for in pieces of this length, so that a stream holds back little.
 const PIECE_BYTES: usize = 256;
 /// Only so many of the first bytes of a value are searched for. Any private key is shorter.
@@ -210,11 +210,11 @@ mod tests {
     fn a_stream_shows_no_value_wherever_its_parts_end() {
         let long = (0..200).map(|number| number.to_string()).collect::<String>();
         let values =
-            ["hunter2\n", "ter2-and-more", "line one\r\nline two", "a\"quote", "5432", &long];
+            ["hunter2\n", "ter2-and-more", "line one\r\nline two", "a\"quote", "5432", "pw", &long];
         let log = format!("pw=hunter2-and-more\nline two\n{{\"a\\\"quote\":5432}} {long} hunter2");
         let stars = "*".repeat(long.len());
         let expected =
-            format!("pw=****************\n********\n{{\"********\":5432}} {stars} *******");
+            format!("pw=****************\n********\n{{\"********\":****}} {stars} *******");
         for length in [1, 2, 5, 11, 300, log.len()] {
             let mut stream = MaskedStream::new(mask(&values));
             let mut sent: Vec<_> =
