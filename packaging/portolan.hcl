@@ -22,8 +22,8 @@ leave_on_terminate = false
 # TRACE, DEBUG, INFO, WARN or ERR. `journalctl -u portolan` shows the log.
 log_level = "INFO"
 
-# HTTP (port 8500) and DNS (port 8600) answer only on this host. Whoever reaches the HTTP port may read and write
-# everything, so open it only to a network that you trust.
+# HTTP (port 8500) and DNS (port 8600) answer only on this host. Another machine that reaches the HTTP port may read
+# and write all keys and services, so open it only to a network that you trust.
 # client_addr = "127.0.0.1 10.0.0.1"
 
 # Answer DNS on the standard port, and forward all other names.

@@ -36,6 +36,13 @@ pub(crate) struct Reply {
 }
 
 impl Http {
+    /// Opens a connection of the user 65534, which needs root. The kernel names the owner of a socket as its user.
+    pub(crate) async fn connect_as_nobody(&self) -> Option<TcpStream> {
+        let stream = TcpStream::connect(self.address()).await.ok()?;
+        std::os::unix::fs::fchown(&stream, Some(65534), Some(65534)).unwrap();
+        Some(stream)
+    }
+
     /// A client that keeps its connections open between requests.
     pub(crate) fn new(at: SocketAddr) -> Self {
         Self::with_limit(at, ANSWER_LIMIT)

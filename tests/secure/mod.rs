@@ -4,6 +4,7 @@
 mod alerts;
 mod backup;
 mod engines;
+mod first_start;
 pub(crate) mod fleet;
 mod links;
 mod logins;

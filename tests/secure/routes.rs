@@ -1,8 +1,7 @@
 //! Every route, as every kind of caller.
 
-use std::os::unix::fs::fchown;
-
 use portolan::http::{RouteText, routes};
+use tempfile::TempDir;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -10,7 +9,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use super::fleet::{LIMIT, Member, SERVER, without_secret};
 use crate::endpoints::{FLEET_ROUTES, is_open};
-use crate::harness::{is_consul, skip, until};
+use crate::harness::{Agent, Role, free_address, is_consul, skip, until};
 
 /// The routes that a user without the right to use Docker may only read.
 const OF_OPERATORS: [&str; 9] = [
@@ -23,6 +22,34 @@ const OF_OPERATORS: [&str; 9] = [
     "/v1/internal/network",
     "/v1/internal/verify",
     "/v1/snapshot",
+];
+
+/// The routes that such a user may not use at all, because they write, or show keys, labels or the output of checks.
+const OF_CLIENTS: [&str; 24] = [
+    "/v1/agent/check",
+    "/v1/agent/health/",
+    "/v1/agent/maintenance",
+    "/v1/agent/monitor",
+    "/v1/agent/service",
+    "/v1/catalog/connect/",
+    "/v1/catalog/deregister",
+    "/v1/catalog/node-services/",
+    "/v1/catalog/node/",
+    "/v1/catalog/register",
+    "/v1/catalog/service",
+    "/v1/coordinate/update",
+    "/v1/event/",
+    "/v1/health/checks/",
+    "/v1/health/connect/",
+    "/v1/health/node/",
+    "/v1/health/service/",
+    "/v1/health/state/",
+    "/v1/kv/",
+    "/v1/operator/keyring",
+    "/v1/query",
+    "/v1/session/",
+    "/v1/snapshot",
+    "/v1/txn",
 ];
 
 #[tokio::test]
@@ -67,7 +94,7 @@ async fn only_the_admin_socket_of_a_server_answers_the_routes_of_administrators(
 }
 
 #[tokio::test]
-async fn a_local_user_without_docker_has_only_the_routes_of_consuls_clients() {
+async fn a_local_user_without_docker_only_reads_about_hosts() {
     if is_consul() || !nix::unistd::geteuid().is_root() {
         return skip("local user", "it needs Portolan, and root to act as another user");
     }
@@ -85,45 +112,54 @@ async fn a_local_user_without_docker_has_only_the_routes_of_consuls_clients() {
         for route in routes() {
             let RouteText { method, path, .. } = route;
             let is_refused = FLEET_ROUTES.contains(&path)
-                || path == "/v1/operator/keyring"
+                || (method != "OPTIONS" && OF_CLIENTS.iter().any(|start| path.starts_with(start)))
+                || (method != "GET" && path.contains("/acl/") && path != "/v1/acl/login")
                 || (method != "GET" && OF_OPERATORS.iter().any(|start| path.starts_with(start)));
             let answer = send(connect_as_nobody(member).await.unwrap(), &route).await;
             assert_eq!(is_refusal(&answer), is_refused, "{method} {path}: {answer:?}");
         }
     }
 
-    // The agent runs as root, and any user may give it a check.
+    // The agent runs as root, and another machine may be able to give it a check.
     let url = format!("http://{}/v1/agent/leave", agent.agent.http().address());
     let check = serde_json::json!({"Name": "c", "HTTP": url, "Method": "PUT", "Interval": "1s"});
     agent.send("", "PUT", "/v1/agent/check/register", &check.to_string()).await;
     agent.wait_for(&["status"], "403 Forbidden").await;
     agent.send("", "PUT", "/v1/agent/check/deregister/c", "").await;
 
-    server.run(&["secure", "-no-local-users", "-yes"]).await;
-    server.run(&["secure", "-local-users", "-dry-run"]).await;
-    until_reload_is(&agent, 200).await;
-    agent.wait_for(&["status"], "portolan secure --local-users").await;
-    server.run(&["secure", "-local-users", "-yes"]).await;
-    until_reload_is(&agent, 403).await;
-    assert!(!agent.admin(&["status"]).await.1.contains("-local-users"));
+    let (code, text) = server.admin(&["secure", "-no-local-users", "-yes"]).await;
+    assert!(code == 1 && text.contains("portolan-clients"), "{text}");
 
     // The limit holds after a start without a server.
-    let file = agent.agent.data_dir().join("acl.json");
-    let is_saved = || async {
-        let saved: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).ok()?).ok()?;
-        (saved["limits_local_users"] == true).then_some(())
-    };
-    until("the agent has saved the limit", LIMIT, is_saved).await;
     server.agent.kill().await;
     agent.agent.kill().await;
     until_reload_is(&agent.started(), 403).await;
 }
 
-/// The kernel names the owner of a socket as the user of its connection.
+#[tokio::test]
+async fn a_conversion_closes_the_port_for_local_users() {
+    if is_consul() || !nix::unistd::geteuid().is_root() {
+        return skip("local user", "it needs Portolan, and root to act as another user");
+    }
+    let config = TempDir::new().unwrap();
+    let key = r#"encrypt = "cG9ydG9sYW4gdGVzdCBrZXkgbnVtYmVyIG9uZSAhISE=""#;
+    let agent =
+        Agent::new("s1", free_address(), &Role::Server { expect: 1, join: Vec::new() }, &[key]);
+    let engine = format!("unix://{}/no-docker.sock", config.path().display());
+    let mut server = Member { agent: agent.with_variable("DOCKER_HOST", engine), config }.started();
+    server.agent.wait_until_ready().await;
+    let read = routes().find(|route| route.path == "/v1/kv/").unwrap();
+    assert_eq!(send(connect_as_nobody(&server).await.unwrap(), &read).await.0, 404);
+
+    assert!(server.run(&["secure", "-yes"]).await.contains("portolan-clients"));
+    assert_eq!(send(connect_as_nobody(&server).await.unwrap(), &read).await.0, 403);
+    assert!(server.run(&["status", "-json"]).await.contains(r#""TrafficUndecided": true"#));
+    server.run(&["secure", "-traffic=false", "-yes"]).await;
+    assert!(server.run(&["status", "-json"]).await.contains(r#""TrafficUndecided": false"#));
+}
+
 async fn connect_as_nobody(member: &Member) -> Option<TcpStream> {
-    let stream = TcpStream::connect(member.agent.http().address()).await.ok()?;
-    fchown(&stream, Some(65534), Some(65534)).unwrap();
-    Some(stream)
+    member.agent.http().connect_as_nobody().await
 }
 
 async fn until_reload_is(member: &Member, status: u16) {

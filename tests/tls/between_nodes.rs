@@ -1,6 +1,7 @@
 //! A cluster from the usual files of Consul's users, and hosts that it must refuse.
 
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::files::{Authority, LIMIT, over_https, until_logged};
 use crate::harness::{
@@ -24,6 +25,15 @@ async fn until_role(agent: &Agent, role: &str) {
         (own["Role"] == role && own["Confirmed"] == true).then_some(())
     };
     until(&format!("{} is a confirmed {role}", agent.name()), LIMIT, probe).await;
+}
+
+/// The clients of Consul depend on that.
+async fn assert_any_user_reads_keys(agent: &Agent) {
+    let mut stream = agent.http().connect_as_nobody().await.unwrap();
+    stream.write_all(b"GET /v1/kv/serving?raw HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.ends_with("yes"), "{}: {answer}", agent.name());
 }
 
 fn start(name: &str, role: &Role, fragments: &[&str]) -> Agent {
@@ -59,6 +69,11 @@ async fn certificates_of_the_authority_make_servers_and_agents_and_nothing_else_
     for member in &mut members {
         until_role(member, "agent").await;
         member.wait_until_ready().await;
+    }
+    if nix::unistd::geteuid().is_root() {
+        for agent in members.iter().chain([&fourth]) {
+            assert_any_user_reads_keys(agent).await;
+        }
     }
     for (host, why) in refused {
         let probe = || async { cluster.servers.iter().find_map(|it| it.logged(why).pop()) };

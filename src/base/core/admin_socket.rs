@@ -14,6 +14,10 @@ use nix::unistd::geteuid;
 pub const SYSTEM_SOCKET: &str = "/run/portolan/admin.sock";
 /// The name of the socket in any other folder.
 pub const FILE: &str = "admin.sock";
+/// The group of administrators besides root. It can read the agent's files anyway.
+pub const GROUP: &str = "portolan";
+/// The group whose members may use keys, services and sessions at the HTTP port of a secure cluster.
+pub const CLIENT_GROUP: &str = "portolan-clients";
 /// The header of a refusal that a caller of a server's admin socket would not get.
 pub const NEEDED_HEADER: &str = "x-portolan-needs-admin-socket";
 

@@ -93,6 +93,12 @@ impl Status {
                 )?;
             }
             if report.leader().is_some() && super::network::exists_any(&api).await {
+                if report.is_traffic_undecided {
+                    console.print(
+                        "The traffic between hosts is not encrypted. \"portolan secure --traffic\" encrypts it, and \
+                         --traffic=false declines that.",
+                    )?;
+                }
                 console.print("Networks are not tested here: run \"portolan network check\".")?;
             }
             if !report.covers_projects() {

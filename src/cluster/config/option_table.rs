@@ -488,6 +488,8 @@ pub const OPTIONS: &[Setting] = &[
         .help("Names the file with the secret for joining a secure cluster. After joining, the agent deletes the file if it has permission."),
     used("secure.authority_file", Text, "")
         .help("Creates a secure cluster whose CA is derived from the secret in this file. The server then deletes the file if it has permission."),
+    used("secure.traffic", Switch, "")
+        .help("On the first server of a new cluster, sets whether WireGuard encrypts the traffic of containers. Later, use portolan secure --traffic."),
     used("secure.server_if_needed", Switch, "false")
         .help("Joins a secure cluster as a server if the cluster has never had three servers."),
     // TLS.

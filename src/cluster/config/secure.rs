@@ -19,6 +19,8 @@ pub struct SecureOptions {
     pub authority_file: Option<PathBuf>,
     /// Whether this host becomes a server if the cluster has not had three.
     pub server_if_needed: bool,
+    /// Whether a new cluster encrypts the traffic of its containers.
+    pub traffic: Option<bool>,
     /// The path of the admin socket, if one is configured.
     pub admin_socket: Option<PathBuf>,
 }
@@ -38,6 +40,7 @@ pub(super) fn read_secure(layer: &Layer) -> Result<SecureOptions, ConfigError> {
         join_file: layer.path("secure.join_file"),
         authority_file: layer.path("secure.authority_file"),
         server_if_needed: layer.switch("secure.server_if_needed"),
+        traffic: layer.get("secure.traffic").map(|_| layer.switch("secure.traffic")),
         admin_socket: layer.path("admin_socket"),
     };
     let is_secure =
@@ -51,6 +54,8 @@ pub(super) fn read_secure(layer: &Layer) -> Result<SecureOptions, ConfigError> {
         "a secure cluster needs encrypt, with encrypt_verify_incoming and encrypt_verify_outgoing"
     } else if options.authority_file.is_some() && !layer.switch("server") {
         "only a server may have secure.authority_file"
+    } else if options.traffic == Some(true) && !is_secure {
+        "secure.traffic needs a secure cluster"
     } else if options.server_if_needed && options.join_file.is_none() {
         "secure.server_if_needed needs secure.join_file"
     } else {
@@ -70,6 +75,7 @@ mod tests {
             ("authority = \"short\"", key, "not the fingerprint"),
             ("join_file = \"/a\"", "", "needs encrypt"),
             ("authority_file = \"/a\"", key, "only a server"),
+            ("traffic = true", key, "needs a secure cluster"),
             ("server_if_needed = true", key, "needs secure.join_file"),
         ] {
             let text = format!("secure {{ {section} }}\n{others}");

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use base::admin_socket::{FILE, SYSTEM_SOCKET, is_private, user_socket};
+use base::admin_socket::{FILE, GROUP, SYSTEM_SOCKET, is_private, user_socket};
 use config::{Config, ListenAddress, UnixSockets};
 use nix::unistd::{Group, getegid, geteuid};
 use tokio::net::UnixListener;
@@ -17,8 +17,6 @@ use tokio::net::UnixListener;
 use super::NodeError;
 use super::unix_socket::{self, SocketFile};
 
-/// The group of administrators besides root. It can read the agent's files anyway.
-const GROUP: &str = "portolan";
 const HTTP_PORT: u16 = 8500;
 
 /// Opens the configured socket, or the first usual one that can be opened. The agent also runs without one.

@@ -41,13 +41,15 @@ pub(super) struct LocalNode {
     pub(super) certificates: Certificates,
     /// The options for TLS between nodes, if they name any file.
     pub(super) configured: Option<access::Configured>,
+    /// Whether this server may have given up the write that turned access control on.
+    pub(super) restores_tokens: bool,
 }
 
 impl LocalNode {
     /// Loads the node's identity and keys from its data folder, which must be locked. Files that do
     /// not exist yet are created.
     pub(super) fn load(
-        config: Config,
+        mut config: Config,
         data_dir: &Path,
         raft_runtime: Handle,
     ) -> Result<Self, NodeError> {
@@ -74,6 +76,7 @@ impl LocalNode {
             // This gives the new files their spare copies.
             super::healing::mend_own_files(data_dir)?;
         }
+        let restores_tokens = super::tokens::keep_after_loss(&mut config, &own, data_dir);
         let generation = identity::generation(data_dir);
         let data_dir = data_dir.to_owned();
         Ok(Self {
@@ -90,6 +93,7 @@ impl LocalNode {
             identity: own,
             certificates,
             configured,
+            restores_tokens,
         })
     }
 }

@@ -462,6 +462,7 @@ mod tests {
         let own = secure::load(&config(""), Uuid::nil(), empty.path(), &keys, tls).unwrap();
         let local = |fragment: &str| LocalNode {
             configured: None,
+            restores_tokens: false,
             config: config(fragment),
             identity: own.clone(),
             certificates: crate::certificates::Certificates::load(&config("")).unwrap(),

@@ -13,10 +13,13 @@ use base::limits::FIRST_SERVERS;
 use base::seal::Keyring;
 use client::Role;
 use config::Config;
+use overlay::Directory;
 use uuid::Uuid;
 
 use super::{NodeError, identity};
 
+/// The pause before a setting is stored again, after the store has not answered.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 
 /// Reads the files of this node's identity.
@@ -59,6 +62,14 @@ pub(super) async fn publish_problem(identity: Identity, agent: Agent) {
             let what = "it has no identity, and so no networks. \"portolan status\" there says why";
             agent.set_identity_problem(lacks.then(|| what.to_owned())).await;
         }
+    }
+}
+
+/// Stores `secure.traffic` as soon as a new cluster has a leader.
+pub(super) async fn begin_traffic(networks: Directory, is_encrypted: bool) {
+    while let Err(error) = networks.begin_traffic(is_encrypted).await {
+        tracing::debug!(%error, "cannot store whether the traffic is encrypted; trying again");
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -123,6 +123,9 @@ impl Core {
         if let Some(replica) = role.replica() {
             let file = super::identity::versions_file(&local.data_dir);
             tasks.spawn_until_shutdown(replica.remember_versions(file));
+            if local.restores_tokens {
+                tasks.spawn_until_shutdown(tokens::restore(replica.clone()));
+            }
         }
 
         let (wake, own) = (Arc::new(Notify::new()), role.replica().map(|_| client.clone()));
@@ -175,6 +178,12 @@ impl Node {
         definitions.register(&core.agent, &local.data_dir).await?;
 
         let (client, networks, api_tasks) = (core.client.clone(), directory(&core), Tasks::new());
+        if let Some(is_encrypted) = config.secure.traffic
+            && config.server
+        {
+            let begin = super::secure::begin_traffic(networks.clone(), is_encrypted);
+            core.tasks.spawn_until_shutdown(begin);
+        }
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
         let backends = Backends {

@@ -1,16 +1,21 @@
 //! Starts what this agent knows about tokens, and gives DNS the rights of its token.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use access::{Identity, Stage};
 use acl::Resolver;
 use agent::Agent;
 use base::lifecycle::Tasks;
 use client::Client;
+use config::Config;
 use dns::DnsServer;
 use parking_lot::Mutex;
+use server::replica::{DataFolder, Replica};
 
 use super::NodeError;
 use super::local::LocalNode;
+use super::secure::RETRY_PAUSE;
 
 /// Reads the saved tokens, and follows the servers from now on.
 pub(super) fn start(
@@ -26,6 +31,30 @@ pub(super) fn start(
     local.certificates.acl.get_or_init(|| acl.clone());
     tasks.spawn_until_shutdown(acl.clone().follow());
     Ok(acl)
+}
+
+/// Keeps access control on at a server that starts without some of its writes, because `secure --acl` may be among them.
+/// Returns whether [`restore`] has to repeat that write.
+pub(super) fn keep_after_loss(config: &mut Config, identity: &Identity, data_dir: &Path) -> bool {
+    let is_at_risk = config.server
+        && !config.acl.is_enabled
+        && identity.stage() == Stage::Secure
+        && DataFolder::new(data_dir).is_loss_accepted()
+        && acl::had_tokens(data_dir);
+    if is_at_risk {
+        config.acl.is_enabled = true;
+        config.acl.denies_by_default = true;
+    }
+    is_at_risk
+}
+
+/// Makes the cluster require tokens, as soon as it has a leader.
+pub(super) async fn restore(replica: Replica) {
+    while let Err(error) = replica.require_tokens(true).await {
+        tracing::debug!(%error, "cannot turn access control on again; trying again");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    tracing::info!("access control stays on after the accepted loss");
 }
 
 /// Keeps the outputs of containers' checks out of the catalog while the cluster limits its local users, from before

@@ -111,6 +111,7 @@ impl Report {
             "ZooKeeper": self.zookeeper,
             "OtherDatacenters": self.datacenters(),
             "LocalUsers": self.local_users(),
+            "TrafficUndecided": self.is_traffic_undecided,
             "Deployments": deployments.collect::<Vec<_>>(),
         });
         format!("{value:#}")

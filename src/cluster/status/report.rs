@@ -93,6 +93,8 @@ pub struct Report {
     pub(crate) of_tokens: Vec<String>,
     /// What callers without a token may do at the agent.
     pub(crate) openness: Openness,
+    /// Whether a secure cluster sends the packets of containers unencrypted, although nobody has chosen that.
+    pub is_traffic_undecided: bool,
 }
 
 impl Report {
@@ -129,6 +131,13 @@ impl Report {
         } else {
             (problems_of_networks(api).await, datacenters::read(api, &members).await)
         };
+        let is_traffic_undecided = agent.identity.is_some()
+            && !leader.is_empty()
+            && !is_guest
+            && !api
+                .json("internal/network-encryption", &[("or-declined", "")])
+                .await
+                .unwrap_or(true);
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
         let (of_projects, Summary { deployments, backups, standbys, warnings, .. }) =
             if may_deploy && !leader.is_empty() {
@@ -141,6 +150,7 @@ impl Report {
         Ok(Self {
             conditions: servers::read(api, !leader.is_empty()).await,
             openness: Openness::of(&agent),
+            is_traffic_undecided,
             // Otherwise no server answers, and a second wait would only delay the report.
             damage: if is_reachable { super::damage::read(api).await } else { Ok(Vec::new()) },
             of_networks,

@@ -273,6 +273,20 @@ impl Identity {
         }
     }
 
+    /// Whether this host takes the place of Consul: its cluster is secure because of Consul's options for TLS. Consul's
+    /// clients depend on its open port.
+    pub fn replaces_consul(&self) -> bool {
+        let Options { authority, join_file, authority_file, .. } = &self.inner.options;
+        let has_join_line = authority.is_some() || join_file.is_some() || authority_file.is_some();
+        let tls = self.inner.tls.configured.as_ref();
+        !has_join_line && tls.is_some_and(|tls| tls.vouches() || tls.verify_outgoing)
+    }
+
+    /// Whether the users of this host need a privilege for keys, services and sessions.
+    pub fn closes_local_ports(&self) -> bool {
+        self.stage() != Stage::Open && !self.replaces_consul()
+    }
+
     /// Whether this host has started in order to create or to join a secure cluster.
     pub fn is_newcomer(&self) -> bool {
         !self.inner.was_certified && !self.inner.options.has_log && self.stage() == Stage::Secure

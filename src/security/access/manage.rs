@@ -97,7 +97,6 @@ pub fn begin(registry: &Registry, members: &[Arc<Member>], confirmed: &[String])
     };
     let cluster = ClusterRecord {
         is_converting: true,
-        limits_local_users: false,
         founded_with: 0,
         ..ClusterRecord::new(random_secret(), None)
     };

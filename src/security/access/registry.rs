@@ -31,8 +31,8 @@ pub struct ClusterRecord {
     /// Whether `portolan secure -acl` has made tokens count. It stands here so that no restore undoes it.
     #[serde(default)]
     pub needs_tokens: bool,
-    /// Whether a client of the open port needs the right to use Docker to change hosts and networks. A cluster of
-    /// an earlier release gets this from `portolan secure -local-users`.
+    /// Whether a client of the open port needs the right to use Docker to change hosts and networks. Only a cluster that
+    /// takes the place of Consul can do without that.
     #[serde(default)]
     pub limits_local_users: bool,
     /// The version of the server that has founded the cluster; 0 before version 11. A stricter default applies only to

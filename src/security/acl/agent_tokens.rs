@@ -49,6 +49,11 @@ pub(super) struct Saved {
     pub(super) replication_token: Option<Secret>,
 }
 
+/// Whether tokens counted when the agent with this data folder last reached a server.
+pub fn had_tokens(data_dir: &Path) -> bool {
+    Saved::read(&data_dir.join(FILE)).is_ok_and(|saved| saved.is_on)
+}
+
 impl Saved {
     pub(super) fn all_tokens(&self) -> AgentTokens {
         let replication =

@@ -54,7 +54,7 @@ mod tests;
 mod trust;
 
 pub use agent_tokens::FILE as AGENT_TOKENS_FILE;
-pub use agent_tokens::{AgentToken, AgentTokens};
+pub use agent_tokens::{AgentToken, AgentTokens, had_tokens};
 pub use callers::{Seen, Sighting};
 pub use check::{Facts, check, is_hosts_own};
 pub use filter::{filter, unabridged, without_tokens};

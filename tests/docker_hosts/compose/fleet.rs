@@ -30,7 +30,9 @@ pub(super) fn start_cluster_with(hosts: &[&Host], servers: usize, setting: &str)
         ));
         host.start_agent(&format!("-config-dir={config}"));
     };
-    start(0, "create -traffic=false");
+    // The kernel may lack WireGuard. The oldest releases don't have this flag.
+    let has_flag = hosts[0].try_run("portolan cluster create -help").contains("-traffic");
+    start(0, if has_flag { "create -traffic=false" } else { "create" });
     let token = hosts[0].wait_for_success("portolan cluster token", seconds(30)).stdout;
     let line = token.split_whitespace().skip_while(|word| *word != "join").nth(1).expect(&token);
     for at in 1..hosts.len() {

@@ -29,7 +29,7 @@ fn local_users_and_other_machines_get_no_more_than_the_docs_say() {
     let leaky = Project::new(host, "leaky", LEAKY);
     leaky.write(".env", &format!("WORD={PASSWORD}"));
     a_network_needs_docker_and_is_not_adopted_silently(&leaky);
-    the_output_of_a_check_follows_the_switch(host);
+    a_local_user_needs_a_group(host);
     errors_reach_only_the_administrator(&leaky);
     recipes_open_nothing_without_a_warning(host, outside);
     the_recipe_for_ci_opens_only_deployments(host, outside);
@@ -49,18 +49,21 @@ fn a_network_needs_docker_and_is_not_adopted_silently(leaky: &Project<'_>) {
     assert!(up.contains("leaky_default exists and was not created for this project"), "{up:?}");
 }
 
-fn the_output_of_a_check_follows_the_switch(host: &Host) {
-    let assert_hidden = || {
-        let checks = host.wait_for_text(CHECKS, "docker inspect", seconds(60));
-        assert!(!checks.contains(PASSWORD), "{checks:?}");
+fn a_local_user_needs_a_group(host: &Host) {
+    let checks = host.wait_for_text(CHECKS, "docker inspect", seconds(60));
+    assert!(!checks.contains(PASSWORD), "{checks:?}");
+
+    host.run(
+        "{ cat /etc/group; echo portolan-clients:x:4712:; } >/srv/group; mount --bind /srv/group /etc/group",
+    );
+    let as_user = |groups: &str, request: &str| {
+        let curl = "curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:8500/v1";
+        host.run(&format!("setpriv --reuid=4000 --regid=4000 {groups} {curl}/{request}")).stdout
     };
-    assert_hidden();
-    host.run("portolan secure -no-local-users -yes");
-    host.wait_for_text(STATUS, "Every local user", seconds(30));
-    host.run("docker restart -t 0 leaky-checked-1");
-    host.wait_for_text(CHECKS, PASSWORD, seconds(60));
-    host.run("portolan secure -local-users -yes");
-    assert_hidden();
+    assert_eq!(as_user("--clear-groups", "kv/a -X PUT"), "403");
+    assert_eq!(as_user("--groups=4711", "kv/a -X PUT"), "200", "a user of Docker");
+    assert_eq!(as_user("--groups=4712", "kv/a -X PUT"), "200");
+    assert_eq!(as_user("--groups=4712", "operator/keyring"), "403");
 }
 
 fn errors_reach_only_the_administrator(leaky: &Project<'_>) {
@@ -149,6 +152,9 @@ fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
         if recipe.contains("etcd = 2379") {
             host.wait_for_success("curl -sf 127.0.0.1:2379/health", seconds(60));
         }
+        if recipe.contains("portolan-api") {
+            the_folder_of_a_socket_decides(host);
+        }
         let is_open = recipe.contains("0.0.0.0");
         let mut expected = if is_open { "8501" } else { "" };
         if recipe.contains("zookeeper = 2181") {
@@ -162,6 +168,17 @@ fn recipes_open_nothing_without_a_warning(host: &Host, outside: &Host) {
             let warns = || host.run(STATUS).contains(WARNING);
             wait_until(recipe, seconds(30), warns, |warns| !warns);
         }
+    }
+}
+
+fn the_folder_of_a_socket_decides(host: &Host) {
+    for (mode, expected) in [("755", "403"), ("750", "200")] {
+        let status = host.run(&format!(
+            "cd /srv/portolan-api; chgrp 8500 .; chmod {mode} .
+             setpriv --reuid=4000 --regid=4000 --groups=8500 curl -s -o /dev/null -w '%{{http_code}}' \
+             --unix-socket http.sock localhost/v1/catalog/services"
+        ));
+        assert_eq!(status.stdout, expected, "mode {mode}");
     }
 }
 
@@ -181,10 +198,6 @@ fn an_open_port_is_named(host: &Host, outside: &Host) {
     assert!(host.run("portolan acl token create -service-identity a").contains("secure --acl"));
     let requests = ["PUT kv/a", "GET operator/keyring", "PUT agent/leave"];
     assert_eq!(requests.map(|request| look(outside, host, request)), ["200", "403", "403"]);
-    host.run("portolan secure -no-local-users -yes");
-    host.wait_for_text(STATUS, "may write, and read the gossip key, without", seconds(30));
-    assert_eq!(look(outside, host, "GET operator/keyring"), "200");
-    host.run("portolan secure -local-users -yes");
 }
 
 fn the_recipe_for_ci_opens_only_deployments(host: &Host, outside: &Host) {

@@ -1,4 +1,4 @@
-//! `secure --local-users`: limits the users who may not use Docker.
+//! `secure --local-users`: limits the users who may not use Docker, in a cluster that takes the place of Consul.
 
 use anyhow::{Context as _, Result};
 use cli_base::api::Api;
@@ -13,8 +13,7 @@ const LIMITS: &str = "\
 Afterwards these need root, the right to use Docker, a token or a client certificate:
   - join, leave, force-leave, reload, keyring, snapshot restore, and the changes of \"operator\"
   - network create, rm and check
-The catalog no longer has the output of the programs that check containers. Keys, services, sessions
-and DNS stay open. A host with an earlier release follows when it is upgraded.";
+The catalog no longer has the output of the programs that check containers.";
 
 const RIGHTS: &str = "\
 Afterwards every client of an HTTP port may make hosts leave, change servers and networks, and read the

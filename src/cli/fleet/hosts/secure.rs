@@ -25,6 +25,8 @@ const CHANGES: &str = "\
 Each of these hosts gets a key and a certificate, and reaches the servers with TLS. Afterwards:
   - A host that joins with the present line has no networks until \"portolan node approve\".
   - The HTTP port saves and restores only Consul's data. For all data, use sudo on a server.
+  - A local user needs root, Docker, a token or the group portolan-clients for keys, services and
+    sessions. Create that group first, and add the users of your clients to it. DNS stays open.
   - Only \"portolan node promote\" adds servers once the cluster has had three.
   - No host can go back to an earlier version, and the conversion can't be undone.";
 
@@ -46,11 +48,11 @@ pub(crate) struct Secure {
     /// Stop requiring tokens. The tokens, policies and roles stay.
     #[arg(long = "no-acl", conflicts_with = "acl")]
     no_acl: bool,
-    /// Also limit the users who may not use Docker, as a new cluster does: they can't change hosts and networks,
-    /// and read neither the gossip key nor the output of containers' health checks.
+    /// Only for a cluster that is secure through Consul's options for TLS: users who may not use Docker can't change hosts
+    /// and networks, and read neither the gossip key nor the output of containers' health checks.
     #[arg(long = "local-users", conflicts_with = "no_acl")]
     local_users: bool,
-    /// Give these rights to every client of the HTTP port again.
+    /// Give these rights to every client of such a cluster again.
     #[arg(long = "no-local-users", conflicts_with_all = ["local_users", "acl", "no_acl"])]
     no_local_users: bool,
     /// Also encrypt the traffic of containers between hosts, with WireGuard. `--traffic=false` ends that.

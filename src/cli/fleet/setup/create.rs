@@ -32,7 +32,7 @@ pub struct RemoteCreate {
     /// Name of the datacenter; by default dc1. Clusters that you will link need different names.
     #[arg(long, value_name = "name")]
     pub datacenter: Option<String>,
-    /// Encrypt the traffic of containers between hosts; by default if the kernel has WireGuard.
+    /// Encrypt the traffic of containers between hosts, which is the default. A kernel without WireGuard needs `--traffic=false`.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub traffic: Option<bool>,
     /// The host, as USER@HOST, USER@HOST:PORT or a name from the configuration of ssh.
@@ -107,6 +107,12 @@ impl RemoteCreate {
         let facts = &host.facts;
         let mut plan = Plan::new(&host.login, facts);
         plan.install(facts);
+        if self.traffic != Some(false) && facts.all("lacks_module").any(|name| name == "wireguard")
+        {
+            plan.refuse(
+                "without WireGuard, the traffic between hosts can't be encrypted. Use another kernel, or pass --traffic=false",
+            );
+        }
         if facts.has("cluster") {
             plan.actions.push("move the files of the unfinished cluster aside".to_owned());
             plan.risk = Some("If you have used that cluster, answer no, and start its agent.");
@@ -123,10 +129,6 @@ impl RemoteCreate {
     fn plan_again(&self, host: &Host) -> Plan {
         let mut plan = Plan::new(&host.login, &host.facts);
         plan.actions.push("keep the cluster that it has already".to_owned());
-        if host.facts.has("interrupted-create") {
-            let warning = "its creation was interrupted. \"portolan secure --traffic\" turns the encryption on";
-            plan.warnings.push(warning.to_owned());
-        }
         plan.keep(&host.facts, "datacenter", self.datacenter.as_ref());
         plan.keep(&host.facts, "bind_addr", self.bind);
         plan.keep(&host.facts, "advertise_addr", self.advertise);

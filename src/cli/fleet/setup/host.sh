@@ -72,6 +72,7 @@ facts() {
         [ $module = wireguard ] && has wireguard-go && continue
         [ -d /sys/module/$module ] || ! has modprobe || modprobe -nq $module || echo "lacks_module=$module"
     done
+    { [ -d /sys/module/wireguard ] || has wireguard-go || { has modprobe && modprobe -nq wireguard; }; } && echo has=wireguard
     # 0A is the state of a listening TCP socket, and 07 that of a UDP socket without a peer.
     cat /proc/net/tcp /proc/net/tcp6 | awk '$4 == "0A" { sub(/.*:/, "", $2); print "tcp=" $2 }' | sort -u
     cat /proc/net/udp /proc/net/udp6 | awk '$4 == "07" { sub(/.*:/, "", $2); print "udp=" $2 }' | sort -u
@@ -79,7 +80,6 @@ facts() {
     echo "id=$(cat "$(data_folder)/node-id")"
     [ -e $config/cluster.hcl ] && echo has=cluster
     [ -e $config/join.secret ] && echo has=unfinished-join
-    [ -e $creating ] && echo has=interrupted-create
     is_unfinished && echo has=unfinished-create
     grep -qs '^ *outbound_only *= *true' $config/cluster.hcl && echo has=outbound-only
     grep -qs '# chosen with -bind' $config/cluster.hcl && echo has=chosen-bind

@@ -54,6 +54,11 @@ impl Plan {
         Self { heading: format!("{name} ({login}): {system}, {processor}"), ..Self::default() }
     }
 
+    /// A plan for what concerns all hosts.
+    pub(super) fn of_cluster() -> Self {
+        Self { heading: "The whole cluster".to_owned(), ..Self::default() }
+    }
+
     /// Adds all that a host needs before it enters a cluster.
     pub(super) fn install(&mut self, facts: &Facts) {
         self.check_system(facts, INSTALL_MIB);

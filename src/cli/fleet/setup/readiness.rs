@@ -17,6 +17,9 @@ pub(super) struct Observation {
     autopilot: Autopilot,
     /// The critical problems of `status`.
     pub(super) problems: Vec<String>,
+    /// Whether nobody has turned the encryption of the traffic on or off.
+    #[serde(default)]
+    pub(super) is_traffic_undecided: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -36,6 +39,8 @@ struct ServerHealth {
 #[serde(rename_all = "PascalCase")]
 struct Status {
     problems: Vec<Problem>,
+    #[serde(default)]
+    traffic_undecided: bool,
 }
 
 #[derive(Deserialize)]
@@ -75,7 +80,8 @@ impl Observation {
         let autopilot = ask(server, &["operator", "autopilot", "state", "-format=json"]).await?;
         let status: Status = ask(server, &["status", "-json"]).await?;
         let critical = status.problems.into_iter().filter(|found| found.urgency == "critical");
-        Ok(Self { members, autopilot, problems: critical.map(|found| found.problem).collect() })
+        let problems = critical.map(|found| found.problem).collect();
+        Ok(Self { members, autopilot, problems, is_traffic_undecided: status.traffic_undecided })
     }
 
     /// Whether there are enough servers to keep a quorum while one restarts.

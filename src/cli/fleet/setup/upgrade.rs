@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use base::admin_socket::CLIENT_GROUP;
 use cli_base::console::{Console, DONE};
 use cli_base::remote::Destination;
 use config::read_duration;
@@ -12,6 +13,7 @@ use super::cluster::{Member, open_server};
 use super::commands::Provisioning;
 use super::dialog::Dialog;
 use super::facts::{VERSION, is_older};
+use super::host::Host;
 use super::logins::Logins;
 use super::packages::Packages;
 use super::plan::Plan;
@@ -20,6 +22,8 @@ use super::rolling::{Waiter, turn};
 
 /// How long a restarted host runs before the cluster is checked again. Gossip needs this to notice a crash.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// The first release in which local users need a privilege, and the traffic is encrypted unless that is declined.
+const FIRST_CLOSED: &str = "0.8.0";
 
 /// Upgrades hosts one at a time.
 ///
@@ -41,6 +45,9 @@ pub struct Upgrade {
     /// How long to wait for the cluster before and after each host.
     #[arg(long, value_name = "duration", default_value = "5m", value_parser = read_duration)]
     timeout: Duration,
+    /// Afterwards encrypt the traffic of containers between hosts, which is the default unless "secure --traffic" has set it.
+    #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    traffic: Option<bool>,
     /// Logins for hosts that were not added from this machine, if ssh can't reach them at their addresses in the cluster.
     #[arg(value_name = "USER@HOST")]
     args: Vec<String>,
@@ -67,7 +74,14 @@ impl Upgrade {
         outdated.sort_by_key(turn);
         if !outdated.is_empty() {
             let mut logins = Logins::open(server, named, &before.members, &dialog).await?;
-            let plans = self.plan(&mut logins, &outdated, &before, &dialog).await?;
+            let mut plans = self.plan(&mut logins, &outdated, &before, &dialog).await?;
+            let mut have_wireguard = true;
+            for member in &outdated {
+                have_wireguard &= logins.of(member)?.facts.has("wireguard");
+            }
+            let traffic = self.traffic.or(have_wireguard.then_some(true));
+            let is_open = outdated.iter().any(|member| is_older(member.version(), FIRST_CLOSED));
+            plans.extend(cluster_plan(is_open, before.is_traffic_undecided, traffic));
             if let Some(code) = dialog.propose(&plans, &self.provisioning)? {
                 return Ok(code);
             }
@@ -82,6 +96,11 @@ impl Upgrade {
                         outdated.len()
                     ));
                 }
+            }
+            if let Some(is_encrypted) = traffic {
+                set_traffic(logins.server(), is_encrypted, &dialog).await.with_context(|| {
+                    format!("All hosts run Portolan {VERSION}, but \"portolan secure --traffic\" has failed")
+                })?;
             }
         }
         console.print(format_args!("All hosts run Portolan {VERSION}.")).map(|()| DONE)
@@ -121,6 +140,46 @@ impl Upgrade {
     }
 }
 
+/// What the upgrade changes for all hosts. `is_open` says that some run a release before [`FIRST_CLOSED`], whose `status` can't
+/// tell whether the traffic `is_undecided`. `traffic` is `None` if a host can't encrypt.
+fn cluster_plan(is_open: bool, is_undecided: bool, traffic: Option<bool>) -> Option<Plan> {
+    if !is_open && !is_undecided {
+        return None;
+    }
+
+    let mut plan = Plan::of_cluster();
+    match traffic {
+        Some(true) => plan.actions.push(
+            "encrypt the traffic between hosts on UDP port 4790, unless it is encrypted or \"secure --traffic=false\" has ended \
+             that. --traffic=false declines this"
+                .to_owned(),
+        ),
+        Some(false) => plan.actions.push("leave the traffic between hosts as it is".to_owned()),
+        None => plan.warnings.push(
+            "a host lacks WireGuard, so the traffic between hosts can't be encrypted. \"portolan secure --traffic\" does that later"
+                .to_owned(),
+        ),
+    }
+    if is_open {
+        plan.warnings.push(format!(
+            "a local user will need root, Docker, a token or the group {CLIENT_GROUP} for keys, services and sessions at the \
+             HTTP port. For each other user whose programs need them, first run this on its host: \
+             groupadd -f {CLIENT_GROUP} && usermod -aG {CLIENT_GROUP} USER"
+        ));
+    }
+    Some(plan)
+}
+
+/// Turns the encryption on or declines it, unless an administrator has done either.
+async fn set_traffic(server: &mut Host, is_encrypted: bool, dialog: &Dialog<'_, '_>) -> Result<()> {
+    if !Observation::read(server).await?.is_traffic_undecided {
+        return Ok(());
+    }
+
+    let flag = format!("--traffic={is_encrypted}");
+    server.shown_step("set the encryption", &["portolan", "secure", &flag, "--yes"], dialog).await
+}
+
 async fn upgrade(
     logins: &mut Logins,
     (member, plan): (&Member, &Plan),
@@ -146,4 +205,24 @@ async fn upgrade(
     sleep(SETTLE_TIME).await;
     waiter.until_ready(logins.server(), expected).await?;
     dialog.print(format_args!("{}: runs {VERSION}", member.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_names_what_closes() {
+        let text = |is_open, is_undecided, traffic| {
+            cluster_plan(is_open, is_undecided, traffic).map_or_default(|plan| plan.to_string())
+        };
+        let first = text(true, false, Some(true));
+        assert!(first.contains("usermod -aG portolan-clients") && first.contains("- encrypt"));
+        assert!(text(true, false, None).contains("lacks WireGuard"));
+        assert!(!text(true, false, Some(false)).contains("- encrypt"));
+
+        let later = text(false, true, Some(true));
+        assert!(later.contains("- encrypt") && !later.contains("usermod"), "{later}");
+        assert_eq!(text(false, false, Some(true)), "");
+    }
 }

@@ -108,7 +108,7 @@ impl Token {
                 datacenter,
                 key,
                 invitation,
-                needs_wireguard: false,
+                needs_wireguard: config.secure.traffic == Some(true) && role.is_none(),
             },
         )
     }

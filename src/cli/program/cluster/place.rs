@@ -180,6 +180,9 @@ impl Place {
                 outdated.push(file);
             }
         }
+        if *role == Role::First {
+            secure.push(format!("traffic = {}", token.needs_wireguard));
+        }
         if *role == Role::Candidate && *is_joining {
             secure.push("server_if_needed = true".to_owned());
         }

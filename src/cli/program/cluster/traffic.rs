@@ -11,44 +11,42 @@ use super::place::Place;
 const NO_WIREGUARD: &str = "the kernel of this host has no WireGuard";
 const OTHER_KERNEL: &str = "Use Linux 5.6 or later with the module wireguard";
 
-/// Refuses an explicit `--traffic` that can't be honoured, before anything is written.
+/// Refuses a host that can't encrypt, unless the encryption is declined. Nothing is written before this.
 pub(super) fn check_choice(choice: Option<bool>, place: &Place) -> Result<()> {
-    match choice {
-        Some(true) if place.no_start => {
-            bail!(
-                "--traffic needs a running agent. Run \"portolan secure --traffic\" after its start"
-            )
-        }
-        Some(true) if !has_wireguard() => {
-            bail!(
-                "The traffic can't be encrypted: {NO_WIREGUARD}. {OTHER_KERNEL}, or leave --traffic out"
-            )
-        }
-        _ => Ok(()),
-    }
+    // No flag would help a host that has a cluster already.
+    place.must_be_free()?;
+    check_kernel(choice, has_wireguard())
 }
 
-/// Turns the encryption of a new cluster on if it can and may, says so, and returns whether it is on.
+fn check_kernel(choice: Option<bool>, has_wireguard: bool) -> Result<()> {
+    if choice != Some(false) && !has_wireguard {
+        bail!(
+            "The traffic between hosts can't be encrypted: {NO_WIREGUARD}. {OTHER_KERNEL}. \
+             Or, on a network that you trust, run \"portolan cluster create --traffic=false\""
+        );
+    }
+    Ok(())
+}
+
+/// Says whether the new cluster encrypts, and returns that. The agent turns the encryption on by itself, and this waits for it.
 pub(super) async fn begin(
     choice: Option<bool>,
     place: &Place,
     console: &mut Console<'_>,
 ) -> Result<bool> {
-    let why_not = if !has_wireguard() {
-        NO_WIREGUARD
-    } else if choice == Some(false) {
-        "\"portolan secure --traffic\" changes that"
-    } else if place.no_start {
-        "run \"portolan secure --traffic\" when the agent has started"
-    } else {
+    if choice == Some(false) {
+        console.print(
+            "The traffic between hosts is not encrypted: \"portolan secure --traffic\" changes that.",
+        )?;
+        return Ok(false);
+    }
+
+    if !place.no_start {
         let encrypted = encrypt_traffic(&place.target.open_local()?).await;
         encrypted.context("The cluster runs, but \"portolan secure --traffic\" has failed")?;
-        console
-            .print("The traffic between hosts is encrypted with WireGuard, on UDP port 4790.")?;
-        return Ok(true);
-    };
-    console.print(format_args!("The traffic between hosts is not encrypted: {why_not}."))?;
-    Ok(false)
+    }
+    console.print("The traffic between hosts is encrypted with WireGuard, on UDP port 4790.")?;
+    Ok(true)
 }
 
 /// Whether this host would take part in networks, and can't encrypt.
@@ -79,4 +77,22 @@ pub(super) async fn check_after_join(place: &Place, api: &Api) -> Result<()> {
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_flag_gives_unencrypted_traffic() {
+        for (choice, has_wireguard, is_created) in [
+            (None, true, true),
+            (None, false, false),
+            (Some(true), false, false),
+            (Some(false), false, true),
+        ] {
+            let checked = check_kernel(choice, has_wireguard);
+            assert_eq!(checked.is_ok(), is_created, "{choice:?}, {has_wireguard}");
+        }
+    }
 }

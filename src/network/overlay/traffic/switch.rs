@@ -26,6 +26,30 @@ impl Directory {
             .is_some_and(|stored| stored.value.stage == Stage::On))
     }
 
+    /// Whether the encryption was ever turned on or declined.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn has_traffic_setting(&self) -> Result<bool> {
+        Ok(self.traffic_setting().get(ONLY).await?.is_some())
+    }
+
+    /// Gives a new cluster its setting. Without networks, there are no connections that need the stages in between.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn begin_traffic(&self, is_encrypted: bool) -> Result<()> {
+        if self.has_traffic_setting().await? || !self.networks().await?.is_empty() {
+            return Ok(());
+        }
+
+        let stage = if is_encrypted { Stage::On } else { Stage::Off };
+        let first = self.traffic_setting().save(ONLY, None, &Setting { stage });
+        self.transact(vec![first]).await.map(drop)
+    }
+
     /// Goes one stage towards on or off, if all hosts are ready. Call it until it is done, with pauses in which
     /// hosts without a lease can take one.
     ///
@@ -49,9 +73,9 @@ impl Directory {
             )));
         }
         let (stage, switch) = plan(present, to_on, &reports);
-        if stage != present {
+        if stage != present || stored.is_none() {
             let mut operations = vec![setting.save(ONLY, stored.as_ref(), &Setting { stage })];
-            if present == Stage::Off {
+            if present == Stage::Off && to_on {
                 operations.push(self.traffic_reports().clear()); // those of an earlier switch
             }
             if self.transact(operations).await? {

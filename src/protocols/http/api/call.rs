@@ -17,7 +17,7 @@ use base::model::{Command, Index, Query, Read, ReadOptions, Reply, Unavailable, 
 use base::{limits, time};
 use client::Client;
 use http_server::quota::{Quota, Reserved};
-use http_server::{Peer, Takeover};
+use http_server::{Connection, Peer, Takeover};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
@@ -53,6 +53,8 @@ pub(super) struct Call {
     pub quota: Arc<Quota>,
     /// The other end of the connection.
     pub peer: Peer,
+    /// What it shares with the other requests of its connection.
+    pub connection: Arc<Connection>,
     /// The client with the request's token; `None` if the servers need none.
     pub acting: Option<Client>,
     /// It replaces `acting` for a request that only calls [`Call::read_key`].

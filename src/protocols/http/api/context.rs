@@ -196,6 +196,8 @@ pub(super) struct ListenerState {
     pub callers: Arc<Semaphore>,
     /// The settings for requests that not every client may send.
     pub guards: Guards,
+    /// The path of the listener, if it is a Unix socket.
+    pub socket: Option<PathBuf>,
     /// Admits the requests, if the listener is in a container with `x-store`.
     pub container: Option<Gate>,
 }
@@ -213,6 +215,7 @@ impl ListenerState {
             large_queries: LargeQueries::default(),
             callers: Arc::new(Semaphore::new(1)),
             guards,
+            socket: None,
             container: None,
         }
     }

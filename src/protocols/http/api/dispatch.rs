@@ -5,6 +5,7 @@
 //! of a request that waits holds little more than its [`Call`].
 
 use std::future::Future;
+use std::path::Path;
 use std::sync::Arc;
 
 use agent::is_own_container_check;
@@ -15,11 +16,11 @@ use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use base::lifecycle::Tasks;
 use base::time;
 use http_server::quota::Quota;
-use http_server::{Listener, Peer, TlsListener};
+use http_server::{Connection, Listener, Peer, TlsListener};
 use parking_lot::Mutex;
 
 use super::call::{Call, Outcome, Output};
-use super::caller::{Admitted, Right, admit, needs_operator, require_operator, run_remote};
+use super::caller::{Admitted, Proof, Right, admit, run_remote};
 use super::context::{Backends, Guards, ListenerState, Options};
 use super::error::Failure;
 use super::head::{self, Browsers, RequestLog, path};
@@ -50,8 +51,15 @@ pub async fn serve_guarded(
     tasks: &Tasks,
 ) {
     let (limits, metrics) = (limits(&options), backends.metrics.clone());
-    let context = Context::new(options, guards, backends);
-    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
+    let socket = match &listener {
+        Listener::Unix(listener) => listener.local_addr().ok(),
+        Listener::Tcp(_) => None,
+    };
+    let socket = socket.and_then(|address| address.as_pathname().map(Path::to_owned));
+    let context =
+        Context::new(options, ListenerState { socket, ..ListenerState::new(guards) }, backends);
+    let answer =
+        move |request, client, connection| answer(request, client, connection, context.clone());
     match listener {
         Listener::Tcp(listener) => http_server::run(listener, limits, metrics, answer, tasks).await,
         Listener::Unix(listener) => {
@@ -69,8 +77,10 @@ pub async fn serve_tls(
     tasks: &Tasks,
 ) {
     let (limits, metrics) = (limits(&options), backends.metrics.clone());
-    let context = Context::new(options, Guards { is_tls: true, ..guards }, backends);
-    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
+    let context =
+        Context::new(options, ListenerState::new(Guards { is_tls: true, ..guards }), backends);
+    let answer =
+        move |request, client, connection| answer(request, client, connection, context.clone());
     http_server::run_tls(listener, limits, metrics, answer, tasks).await;
 }
 
@@ -85,8 +95,9 @@ pub(super) async fn serve_container(
     let metrics = backends.metrics.clone();
     let tasks = backends.tasks.clone();
     let shared = ListenerState { container: Some(gate), ..ListenerState::new(Guards::default()) };
-    let context = Context { options, backends: Arc::new(backends), shared: Arc::new(shared) };
-    let answer = move |request, client, peer| answer(request, client, peer, context.clone());
+    let context = Context::new(options, shared, backends);
+    let answer =
+        move |request, client, connection| answer(request, client, connection, context.clone());
     http_server::run(listener, limits, metrics, answer, &tasks).await;
 }
 
@@ -104,8 +115,8 @@ struct Context {
 }
 
 impl Context {
-    fn new(options: Arc<Options>, guards: Guards, backends: Backends) -> Self {
-        Self { options, backends: Arc::new(backends), shared: Arc::new(ListenerState::new(guards)) }
+    fn new(options: Arc<Options>, shared: ListenerState, backends: Backends) -> Self {
+        Self { options, backends: Arc::new(backends), shared: Arc::new(shared) }
     }
 }
 
@@ -119,21 +130,21 @@ pub(super) fn answer_for(
         backends: Arc::clone(&call.backends),
         shared: Arc::clone(&call.common),
     };
-    answer(request, Arc::clone(&call.quota), call.peer, context)
+    answer(request, Arc::clone(&call.quota), Arc::clone(&call.connection), context)
 }
 
 /// Answers a request, and counts it in the metrics and in the log.
 fn answer(
     request: Request<Body>,
     mut client: Arc<Quota>,
-    peer: Peer,
+    connection: Arc<Connection>,
     context: Context,
 ) -> impl Future<Output = Response<Body>> + Send + 'static {
     let began = time::now();
     let metrics = context.backends.metrics.clone();
     let method = method_label(request.method());
     let log = RequestLog::of(&request, client.address);
-    let dispatched = dispatch(request, &mut client, peer, context);
+    let dispatched = dispatch(request, &mut client, connection, context);
     async move {
         let (route, response) = match dispatched {
             Dispatched::Response(route, response) => (route, response),
@@ -181,7 +192,7 @@ enum Dispatched {
 fn dispatch(
     request: Request<Body>,
     client: &mut Arc<Quota>,
-    peer: Peer,
+    connection: Arc<Connection>,
     context: Context,
 ) -> Dispatched {
     let (head, body) = request.into_parts();
@@ -206,10 +217,10 @@ fn dispatch(
     if let Some(Err(failure)) = access.map(|access| access.write(&head.method, client.address)) {
         return answered(Err(failure));
     }
-    if let Err(failure) = shared.guards.require(right, peer) {
+    if let Err(failure) = shared.guards.require(right, connection.peer) {
         return answered(Err(failure));
     }
-    if let Err(failure) = check_sender(&head, peer, &options, &shared.guards) {
+    if let Err(failure) = check_sender(&head, connection.peer, &options, &shared.guards) {
         return answered(Err(failure));
     }
     let Some(params) = Params::parse(head.uri.query()) else {
@@ -229,7 +240,8 @@ fn dispatch(
         params,
         headers: head.headers,
         quota: Arc::clone(client),
-        peer,
+        peer: connection.peer,
+        connection,
         permit: None,
         acting: None,
         key_permit: None,
@@ -246,16 +258,16 @@ fn dispatch(
     if call.is_remote() {
         client.clone_from(&call.quota);
     }
-    if needs_operator(&call, right, &head.method) {
-        let running = run_for_operator((handler, right), call, head.method);
+    if let Some(proof) = Proof::missing(&call, right, &head.method) {
+        let running = run_after(proof, (handler, right), call, head.method);
         return Dispatched::Running(route, extras, Box::pin(running));
     }
     start((handler, right), call, extras, &head.method)
 }
 
 /// Looks up the caller before the handler starts.
-async fn run_for_operator(route: (Handler, Right), call: Call, method: Method) -> Outcome {
-    require_operator(&call).await?;
+async fn run_after(proof: Proof, route: (Handler, Right), call: Call, method: Method) -> Outcome {
+    proof.require(&call).await?;
     match start(route, call, Extras::default(), &method) {
         Dispatched::Outcome(.., outcome) => outcome,
         Dispatched::Running(.., running) => running.await,

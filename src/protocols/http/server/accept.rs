@@ -3,6 +3,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::unix::UCred;
@@ -23,6 +25,30 @@ impl Peer {
     /// Whether the client has connected to a loopback address.
     pub fn is_at_loopback(self) -> bool {
         matches!(self, Self::Tcp { server, .. } if server.ip().to_canonical().is_loopback())
+    }
+}
+
+/// What all requests of one connection share.
+#[derive(Debug)]
+pub struct Connection {
+    /// Its other end.
+    pub peer: Peer,
+    is_admitted: AtomicBool,
+}
+
+impl Connection {
+    pub(crate) fn new(peer: Peer) -> Arc<Self> {
+        Arc::new(Self { peer, is_admitted: AtomicBool::new(false) })
+    }
+
+    /// Notes that the other end has passed a check, which further requests need not repeat.
+    pub fn admit(&self) {
+        self.is_admitted.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::admit`] was called.
+    pub fn is_admitted(&self) -> bool {
+        self.is_admitted.load(Ordering::Relaxed)
     }
 }
 

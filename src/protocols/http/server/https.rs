@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::accept::Peer;
+use super::accept::{Connection, Peer};
 use super::listener::{Limits, accept, refuse};
 use super::{connection, http2};
 use crate::quota::Quota;
@@ -52,13 +52,14 @@ pub async fn run_tls<A, F>(
     answer: A,
     tasks: &Tasks,
 ) where
-    A: Fn(Request<Body>, Arc<Quota>, Peer) -> F + Clone + Send + Sync + 'static,
+    A: Fn(Request<Body>, Arc<Quota>, Arc<Connection>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let TlsListener { socket, credentials, handshake_timeout } = listener;
     let serve = |stream: TcpStream, activity, quota: Arc<Quota>, peer| {
         let (answer, credentials, tasks) = (answer.clone(), credentials.clone(), tasks.clone());
-        let answer = move |request| answer(request, Arc::clone(&quota), peer);
+        let shared = Connection::new(peer);
+        let answer = move |request| answer(request, Arc::clone(&quota), Arc::clone(&shared));
         move || async move {
             let Peer::Tcp { client, .. } = peer else { return };
             let mut shutdown = tasks.shutdown();

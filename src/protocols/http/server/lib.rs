@@ -34,7 +34,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use accept::{Accept, Listener, Peer};
+pub use accept::{Accept, Connection, Listener, Peer};
 pub use connection::{HangUp, Takeover};
 pub use grpc::{GrpcListener, GrpcOptions, Security};
 pub use https::TlsListener;

@@ -17,7 +17,7 @@ use base::telemetry::{Metrics, open_files_threshold};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{RwLock, Semaphore};
 
-use super::accept::{Accept, Peer};
+use super::accept::{Accept, Connection, Peer};
 use super::activity::Activity;
 use super::connection;
 use super::connections::Connections;
@@ -70,7 +70,7 @@ impl Default for Limits {
 /// connection is closed for each new one. If no connection is idle, or if the client address has
 /// too many, the new connection gets the status 429 and is closed.
 ///
-/// `answer` is called with each request, the quota of its client, and the other end of its
+/// `answer` is called with each request, the quota of its client, and its
 /// connection. Its future is dropped when the client hangs up.
 pub async fn run<A, F>(
     listener: impl Accept,
@@ -79,12 +79,13 @@ pub async fn run<A, F>(
     answer: A,
     tasks: &Tasks,
 ) where
-    A: Fn(Request<Body>, Arc<Quota>, Peer) -> F + Clone + Send + Sync + 'static,
+    A: Fn(Request<Body>, Arc<Quota>, Arc<Connection>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let serve = |stream, activity, quota: Arc<Quota>, peer| {
         let answer = answer.clone();
-        let answer = move |request| answer(request, Arc::clone(&quota), peer);
+        let shared = Connection::new(peer);
+        let answer = move |request| answer(request, Arc::clone(&quota), Arc::clone(&shared));
         let shutdown = tasks.shutdown();
         move || connection::serve(stream, activity, answer, shutdown)
     };

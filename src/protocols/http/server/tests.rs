@@ -38,7 +38,7 @@ where
     let address = listener.local_addr().unwrap();
     let tasks = Tasks::new();
     let inner = tasks.clone();
-    let answer = move |request, quota, _peer| answer(request, quota);
+    let answer = move |request, quota, _connection| answer(request, quota);
     tasks.spawn(async move { run(listener, limits, Metrics::new(), answer, &inner).await });
     (tasks, address)
 }

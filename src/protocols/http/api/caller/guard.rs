@@ -12,6 +12,7 @@ use thiserror::Error;
 use super::owner::Owner;
 use super::permission::may_connect;
 use crate::call::Call;
+use crate::context::ListenerState;
 use crate::error::Failure;
 
 /// The headers by which a proxy says that it sends the request of somebody else.
@@ -46,12 +47,20 @@ pub(super) async fn decide(call: &Call) -> Result<(), Denied> {
     if is_check(&call.headers) || OF_PROXIES.iter().any(|name| call.headers.contains_key(*name)) {
         return Err(Denied::Indirect);
     }
+    look_up(call, |peer, state| decide_for(peer, state.guards.engine_socket.as_deref())).await
+}
+
+/// Runs a decision that blocks, and may search all processes.
+pub(super) async fn look_up(
+    call: &Call,
+    decide: fn(Peer, &ListenerState) -> Result<(), Denied>,
+) -> Result<(), Denied> {
     let permit =
         Arc::clone(&call.common.callers).acquire_owned().await.map_err(io::Error::other)?;
     let (peer, state) = (call.peer, Arc::clone(&call.common));
     let decided = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        decide_for(peer, state.guards.engine_socket.as_deref())
+        decide(peer, &state)
     });
     decided.await.map_err(io::Error::other)?
 }

@@ -1,4 +1,4 @@
-//! Asks the kernel who has the other end of a local connection. All functions block.
+//! Asks the kernel who has the other end of a local connection. All functions but [`user_of`] block.
 //!
 //! Source: Linux, `sock_diag(7)` and `proc(5)`.
 
@@ -78,6 +78,15 @@ impl Owner {
         };
         groups.extend(of_process.unwrap_or_default());
         groups
+    }
+}
+
+/// The user at the other end of a connection. Fails as [`Owner::of`] does.
+pub(super) fn user_of(peer: Peer) -> io::Result<u32> {
+    match peer {
+        Peer::Tcp { client, server } => Ok(find_socket(client, server)?.0),
+        Peer::Unix(client) => Ok(client.uid()),
+        Peer::Unknown => Err(closed()),
     }
 }
 

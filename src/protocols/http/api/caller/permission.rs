@@ -38,6 +38,12 @@ pub(super) fn may_connect(socket: &Path, user: u32, groups: &BTreeSet<u32>) -> b
     })
 }
 
+/// Whether a user without any group may connect to the socket.
+pub(super) fn is_open_to_all(socket: &Path) -> bool {
+    // No file belongs to this id, because it means "unchanged" to `chown`.
+    may_connect(socket, u32::MAX, &BTreeSet::new())
+}
+
 impl Permissions {
     fn read(path: &Path) -> Option<Self> {
         let file = path.metadata().ok()?;

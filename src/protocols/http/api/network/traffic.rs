@@ -9,9 +9,15 @@ use super::networks::failure;
 use crate::call::{Call, Outcome};
 use crate::error::Failure;
 
-/// `GET /v1/internal/network-encryption`.
+/// `GET /v1/internal/network-encryption`. With `?or-declined`, the answer is also true if an administrator has declined it.
 pub(crate) async fn is_encrypted(call: Call) -> Outcome {
-    Ok(call.json(&call.backends.networks.is_encrypted().await.map_err(failure)?))
+    let networks = &call.backends.networks;
+    let answer = if call.params.has("or-declined") {
+        networks.has_traffic_setting().await
+    } else {
+        networks.is_encrypted().await
+    };
+    Ok(call.json(&answer.map_err(failure)?))
 }
 
 /// `PUT /v1/internal/secure-traffic` goes one stage towards the encryption, and `DELETE` one away from it.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access::manage::{self, ManageError, Restorer};
 use access::{HostRecord, Registry, Stage, State};
+use base::admin_socket::CLIENT_GROUP;
 use base::model::{
     ACCESS_PREFIX, Backup, Command, Deregistration, Feature, Index, KvOp, KvVerb, Member,
     MemberStatus, SCHEDULER_PREFIX, Server, TRAFFIC_KEY, TxnOp, Unavailable,
@@ -147,11 +148,12 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// If the cluster is not secure, if a server runs an earlier release, or if the store can't be reached.
+    /// If the cluster is not secure, if it can't do without the limit, or if the store can't be reached.
     pub async fn limit_local_users(&self, is_limited: bool) -> Result<()> {
-        if !self.inner.supports(Feature::Hardening) {
-            let why = "a server runs an earlier release; upgrade all servers first";
-            return Err(ManageError::Refused(why.to_owned()));
+        if !is_limited && self.is_secure() && self.inner.access.always_limits_users() {
+            return Err(ManageError::Refused(format!(
+                "a secure cluster always limits its local users. Add those that need keys and services to the group {CLIENT_GROUP}"
+            )));
         }
         self.inner.edit(|registry| manage::limit_local_users(registry, is_limited)).await
     }

@@ -59,7 +59,12 @@ impl Access {
         let is_enforced = self.registry.borrow().cluster().is_some_and(|it| it.needs_tokens);
         self.tokens.apply(&self.view, changes, is_enforced);
         let limits = self.registry.borrow().cluster().map(|cluster| cluster.limits_local_users);
-        self.tokens.limit_local_users(limits);
+        self.tokens.limit_local_users(limits.map(|limits| limits || self.always_limits_users()));
+    }
+
+    /// Whether local users are limited whatever an earlier release has recorded.
+    pub(super) fn always_limits_users(&self) -> bool {
+        self.identity.as_ref().is_some_and(|identity| !identity.replaces_consul())
     }
 
     fn apply_to_identities(&self, changes: &[Topic]) {
