@@ -6,6 +6,9 @@
 //!
 //! The files are those that `up` would read here: with overrides, `COMPOSE_FILE` and the search in parent folders. If they
 //! may name a cluster and can't be read, a command for a project fails. It never falls back to the current context.
+//!
+//! Without the key, the folder remembers the contexts to which it was deployed. `cluster create` and `context use` switch the
+//! current context for all folders, so [`check_deployed_context`] keeps a change away from a cluster that is new to this one.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -147,6 +150,27 @@ pub(crate) fn project_context(options: &Options) -> Result<Option<String>> {
         );
     }
     Ok(Some(named))
+}
+
+/// Fails if only the current context chooses the cluster, and the project's folder was deployed to other ones.
+pub(crate) fn check_deployed_context(options: &Options) -> Result<()> {
+    let contexts = Contexts::load()?;
+    if contexts.is_empty()
+        || context_environment().context.is_some()
+        || named_context(options)?.is_some()
+    {
+        return Ok(());
+    }
+
+    let Ok(folder) = compose::project_folder(options) else { return Ok(()) };
+    let deployed = contexts.others_of_folder(&folder.to_string_lossy());
+    let Some(first) = deployed.first() else { return Ok(()) };
+    let current = contexts.chosen();
+    bail!(
+        "This folder was deployed to {}, but the current context is {current}. Choose with \"--context {first}\" or \
+         \"--context {current}\", or write \"{KEY}: {first}\" into the Compose file",
+        deployed.join(" and ")
+    )
 }
 
 /// Two contexts that may lead to different clusters.

@@ -8,8 +8,8 @@ use base::go_format::parse_bool;
 use config::{Environment, environment};
 
 use super::api::{Api, Login};
-use super::folder::{is_overridden, project_context};
-use super::remote::Cluster;
+use super::folder::{check_deployed_context, is_overridden, project_context};
+use super::remote::{Cluster, Contexts};
 use crate::api::agent_self;
 
 /// The address of the agent if nothing names one, and this user can open no admin socket.
@@ -92,6 +92,21 @@ impl Target {
             return Ok(self.clone());
         }
         Ok(Self { context: project_context(options)?, ..self.clone() })
+    }
+
+    /// Fails if nothing but the current context chooses the cluster, and the project's folder was deployed to other ones.
+    pub fn check_folder(&self, options: &compose::Options) -> Result<()> {
+        if is_overridden(self.context.as_deref(), self.http_addr.as_deref()) {
+            return Ok(());
+        }
+        check_deployed_context(options)
+    }
+
+    /// Remembers that the project's folder was deployed to this context.
+    pub fn remember_folder(&self, options: &compose::Options) -> Result<()> {
+        let Some(context) = self.context_name()? else { return Ok(()) };
+        let folder = compose::project_folder(options)?.to_string_lossy().into_owned();
+        Contexts::load()?.remember_folder(folder, context)
     }
 
     /// The target of a context.

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail};
 use cli_base::console::Console;
 use fleet_types::api::Activity;
+use fleet_types::harms::Consent;
 
 use super::invocation::{Invocation, ProgressStyle};
 use super::json_progress;
@@ -96,6 +97,18 @@ impl Command {
         Preparation { changes, secrets, activity: self.activity() }
     }
 
+    /// The harms that the user has confirmed.
+    fn consent(&self) -> Consent {
+        match self {
+            Self::Create(create) => create.accept.consent(),
+            Self::Rollback(rollback) => rollback.accept.consent(),
+            Self::Run(run) => run.accept.consent(),
+            Self::Scale(scale) => scale.accept.consent(),
+            Self::Up(up) => up.accept.consent(),
+            _ => Consent::default(),
+        }
+    }
+
     /// The line for the server's log, if the command goes straight to the Engines.
     fn activity(&self) -> Option<Activity> {
         let (command, subject) = match self {
@@ -152,6 +165,7 @@ impl Compose {
             self.invocation.project_name = Some(name.clone());
         }
 
+        self.invocation.consent = self.command.consent();
         let preparation = self.command.preparation();
         // The exit code of `run` is that of its container.
         let may_advise = preparation.changes && !matches!(self.command, Command::Run(_));

@@ -1,4 +1,4 @@
-//! The question before a take-over, and the values of flags that several commands share.
+//! The question before a take-over, the confirmation of harms, and the values of flags that several commands share.
 
 use std::io::IsTerminal as _;
 
@@ -6,6 +6,21 @@ use anyhow::Result;
 use cli_base::columns::shown;
 use cli_base::console::Console;
 use deploy::{DeployError, TakeOver};
+use fleet_types::harms::Consent;
+
+/// The flag that confirms what a command would otherwise refuse.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Accept {
+    /// Confirm what the command has refused under these names, such as a variable or x-backup.
+    #[arg(long, value_name = "name,...")]
+    accept: Vec<String>,
+}
+
+impl Accept {
+    pub(super) fn consent(&self) -> Consent {
+        Consent::of_list(&self.accept.join(","))
+    }
+}
 
 /// Shows what restarts if a project of Docker Compose is taken over, and asks unless `is_agreed`.
 pub(super) fn confirm_take_over(

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::containers::not_deployed;
+use super::deployment::Accept;
 use super::format::TableOrJson;
 use super::invocation::{Invocation, ProgressStyle};
 use super::progress::{Ending, carry_out};
@@ -38,6 +39,8 @@ pub(super) struct Rollback {
     /// How long a container that is replaced may take to stop.
     #[arg(short, long, value_name = "seconds")]
     timeout: Option<u32>,
+    #[command(flatten)]
+    pub(super) accept: Accept,
     /// A number from "history"; by default the last version before the present one that has not failed.
     #[arg(value_name = "version")]
     version: Option<u64>,

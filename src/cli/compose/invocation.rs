@@ -15,6 +15,7 @@ use cli_base::target::Target;
 use compose::{Omitted, Options, Project};
 use deploy::Fleet;
 use fleet_types::api::{ContainerView, Manner};
+use fleet_types::harms::Consent;
 
 use super::json_progress;
 
@@ -97,6 +98,9 @@ pub(super) struct Invocation {
     /// Why they could not be fetched.
     #[arg(skip)]
     pub(super) secrets_error: Option<String>,
+    /// The harms that the command's `--accept` confirms.
+    #[arg(skip)]
+    pub(super) consent: Consent,
     /// The connection, which all steps of a command share.
     #[arg(skip)]
     fleet: Connection,
@@ -220,8 +224,26 @@ impl Invocation {
         let target = self.bound_target()?;
         // Only some commands name their cluster, and they do it in the style of their progress.
         let fleet = Fleet::new(target.open()?.announcing(None), target.is_remote()?);
+        let fleet = fleet.with_consent(self.consent.clone());
         let name = target.cluster_name()?;
         Ok(self.fleet.0.get_or_init(|| (fleet, name)))
+    }
+
+    /// Fails if the current context would take the command to another cluster than this folder was deployed to.
+    pub(super) fn check_cluster(&self) -> Result<()> {
+        if self.is_only_named() {
+            return Ok(());
+        }
+        self.target.check_folder(&self.options(&[])?)
+    }
+
+    /// Notes that this folder was deployed to the cluster of this command.
+    pub(super) fn remember_cluster(&self, console: &mut Console<'_>) -> Result<()> {
+        // The deployment is stored, and a read-only home directory must not make it look failed.
+        match self.bound_target()?.remember_folder(&self.options(&[])?) {
+            Ok(()) => Ok(()),
+            Err(error) => self.warn(format_args!("{error:#}"), console),
+        }
     }
 
     /// The flag with which another command reaches this cluster, whatever its files are.

@@ -8,7 +8,7 @@ use deploy::ChangeRequest;
 use fleet_types::api::{Change, Definition, Deployment};
 
 use super::containers::{is_in_files, not_deployed};
-use super::deployment::{parse_count, parse_timeout, wait_seconds};
+use super::deployment::{Accept, parse_count, parse_timeout, wait_seconds};
 use super::invocation::Invocation;
 use super::progress::carry_out;
 use super::removal::Steps;
@@ -68,6 +68,8 @@ pub(super) struct Scale {
     /// If a service is not deployed yet, leave out those that it depends on.
     #[arg(long)]
     no_deps: bool,
+    #[command(flatten)]
+    pub(super) accept: Accept,
     /// Such as web=3.
     #[arg(required = true, value_name = "service=number", value_parser = parse_count)]
     counts: Vec<(String, u32)>,

@@ -1,4 +1,5 @@
-//! What happens before a command of `compose`: it names its cluster, fetches the project's secrets, and is logged.
+//! What happens before a command of `compose`: it names its cluster, fetches the project's secrets, makes sure that the project
+//! is its own, and is logged.
 
 use anyhow::Result;
 use cli_base::console::Console;
@@ -33,6 +34,7 @@ impl Preparation {
         console: &mut Console<'_>,
     ) -> Result<()> {
         if self.changes {
+            invocation.check_cluster()?;
             invocation.name_cluster(console)?;
         }
 
@@ -49,6 +51,10 @@ impl Preparation {
             }
         }
 
+        if self.changes || self.activity.is_some() {
+            Box::pin(check_ownership(invocation)).await?;
+        }
+
         // The command itself says better why it can't reach the project, or may not.
         if !invocation.dry_run
             && let Some(activity) = self.activity
@@ -58,6 +64,26 @@ impl Preparation {
         }
         Ok(())
     }
+}
+
+/// Fails if the project is only named after its folder, and that name belongs to another application.
+async fn check_ownership(invocation: &Invocation) -> Result<()> {
+    // Without files, the command itself says what is missing.
+    let options = invocation.options(&[])?;
+    if !compose::is_named_after_folder(&options).unwrap_or(false) {
+        return Ok(());
+    }
+
+    // `down` also works with files that can't be loaded.
+    let files = match compose::load_outline(&options) {
+        Ok(files) => files,
+        Err(_) => compose::Project {
+            name: invocation.project_name()?,
+            working_dir: compose::project_folder(&options)?,
+            ..compose::Project::default()
+        },
+    };
+    deploy::check_ownership(&invocation.fleet()?, &files).await
 }
 
 async fn fetch_secrets(invocation: &Invocation) -> Result<compose::StoredSecrets> {

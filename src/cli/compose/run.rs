@@ -10,10 +10,11 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use base::time::random;
 use cli_base::console::{Console, DONE, FAILED};
 use compose::{Options, Project, Service};
-use deploy::{ChangeRequest, Context, FleetSnapshot, select};
+use deploy::{ChangeRequest, Context, FleetSnapshot, Prepared, select};
 use fleet_types::api::Change;
 use serde_json::json;
 
+use super::deployment::Accept;
 use super::images::ImageFlags;
 use super::invocation::Invocation;
 use super::linked_folder::load_for_deployment;
@@ -85,6 +86,8 @@ pub(super) struct Run {
     #[arg(long, value_name = "name")]
     cap_drop: Vec<String>,
     #[command(flatten)]
+    pub(super) accept: Accept,
+    #[command(flatten)]
     images: ImageFlags,
     #[command(flatten)]
     terminal: TerminalFlags,
@@ -127,15 +130,17 @@ impl Run {
         };
         let (images, print) =
             (self.images.options(invocation), self.images.quiet(invocation).printer(console));
-        let mut deployment = snapshot.prepare(&project, context, &images, &print).await?;
+        let Prepared { mut deployment, edits } =
+            snapshot.prepare(&project, context, &images, &print).await?;
         deployment.orphans = snapshot.orphans(&project, self.remove_orphans, &print);
         drop(print);
         deployment.create_only = BTreeSet::from([key.clone()]);
         if let Some(own) = deployment.services.get_mut(&key) {
             own.service.is_disposable = is_disposable;
         }
+        let change = Change::Up(Box::new(deployment));
         let request =
-            ChangeRequest::new(name, Change::Up(Box::new(deployment)), invocation.manner(None));
+            ChangeRequest { edits, ..ChangeRequest::new(name, change, invocation.manner(None)) };
         let ending = carry_out(request, invocation, fleet, console).await?;
         let Ending { code, view, .. } = ending.unwrap_or(Ending::without_view(FAILED));
         if invocation.dry_run {

@@ -78,8 +78,8 @@ struct Get {
 
 /// Keeps "up" from emptying variables.
 ///
-/// It shows or sets whether "up" stops before it empties a variable of a running service. The setting applies to all
-/// projects.
+/// It shows or sets whether "up" stops before it empties a variable, or gives it the file's default. The guard is on unless
+/// you turn it off. The setting applies to all projects.
 #[derive(Debug, clap::Args)]
 struct Guard {
     #[arg(value_name = "on|off", value_parser = ["on", "off"], hide_possible_values = true)]
@@ -114,7 +114,7 @@ struct Set {
     /// Make up a value of 48 hexadecimal digits, which is not shown.
     #[arg(long, conflicts_with = "from_env_file")]
     generate: bool,
-    /// Take the variables of this file, or only the named ones; - is standard input.
+    /// Take the variables of this file, or only the named ones; - is standard input, whose variables are added to no `env_file`.
     #[arg(long, value_name = "path")]
     from_env_file: Option<PathBuf>,
     #[arg(value_name = "name", required_unless_present = "from_env_file")]
@@ -396,11 +396,14 @@ impl Set {
         }
 
         let is_named_by_none = formats.is_some_and(|formats| formats.is_empty());
-        let file = Some(if is_named_by_none {
-            DEFAULT_FILE.to_owned()
+        // No service reads standard input or a pipe, so their variables reach only the services that name them.
+        let file = if is_stdin || path == Path::new("/dev/stdin") || !path.is_file() {
+            None
+        } else if is_named_by_none {
+            Some(DEFAULT_FILE.to_owned())
         } else {
-            file_in_project(path, &options)
-        });
+            Some(file_in_project(path, &options))
+        };
         let secret = |value: String| secrets::Secret {
             value: value.into_bytes(),
             file: file.clone(),
@@ -429,9 +432,7 @@ fn file_in_project(path: &Path, options: &compose::Options) -> String {
     let folder = compose::project_folder(options).unwrap_or_else(|_| options.current_dir.clone());
     let whole: PathBuf = options.current_dir.join(path).components().collect();
     match whole.strip_prefix(folder) {
-        Ok(inner) if path != Path::new("-") && !inner.starts_with("..") => {
-            inner.to_string_lossy().into_owned()
-        }
+        Ok(inner) if !inner.starts_with("..") => inner.to_string_lossy().into_owned(),
         _ => DEFAULT_FILE.to_owned(),
     }
 }

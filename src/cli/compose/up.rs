@@ -14,7 +14,7 @@ use fleet_types::outcome::Expectation;
 use tokio::time::{Instant, sleep};
 
 use super::conversion::Conversions;
-use super::deployment::{confirm_take_over, parse_count, parse_timeout, wait_seconds};
+use super::deployment::{Accept, confirm_take_over, parse_count, parse_timeout, wait_seconds};
 use super::foreground::Attached;
 use super::home::print_strays;
 use super::images::ImageFlags;
@@ -82,12 +82,14 @@ pub(super) struct Up {
     /// How long a container that is replaced may take to stop.
     #[arg(short, long, value_name = "seconds", value_parser = parse_timeout)]
     timeout: Option<u32>,
-    /// Ask nothing: take the project over from Docker Compose, and delete a volume whose options have changed.
+    /// Ask nothing: take the project over from Docker Compose, and create a volume anew whose definition has changed. Its data stays as old data.
     #[arg(short, long, alias = "y")]
     yes: bool,
     /// Whether the command is `scale`, which neither begins nor ends a standby.
     #[arg(skip)]
     keeps_standby: bool,
+    #[command(flatten)]
+    pub(super) accept: Accept,
     #[command(flatten)]
     images: ImageFlags,
     #[command(flatten)]
@@ -118,6 +120,8 @@ pub(super) struct Create {
     #[arg(short, long, alias = "y")]
     yes: bool,
     #[command(flatten)]
+    pub(super) accept: Accept,
+    #[command(flatten)]
     images: ImageFlags,
     /// The services; by default all.
     #[arg(value_name = "service")]
@@ -130,14 +134,23 @@ impl Create {
         invocation: &Invocation,
         console: &mut Console<'_>,
     ) -> Result<u8> {
-        let Self { force_recreate, no_recreate, remove_orphans, scale, yes, images, services } =
-            self;
+        let Self {
+            force_recreate,
+            no_recreate,
+            remove_orphans,
+            scale,
+            yes,
+            accept,
+            images,
+            services,
+        } = self;
         let up = Up {
             force_recreate,
             no_recreate,
             remove_orphans,
             scale,
             yes,
+            accept,
             images,
             services,
             ..Up::default()
@@ -256,6 +269,7 @@ impl Launch<'_> {
         let ending = ending.unwrap_or(Ending::without_view(FAILED));
         let Some(view) = &ending.view else { return Ok(ending) };
 
+        invocation.remember_cluster(console)?;
         subnets::warn_of_new(invocation, snapshot, view, console).await?;
         peers::warn_of_shared_hosts(invocation, view, console)?;
         if ending.code == DONE && !matches!(style, ProgressStyle::Quiet | ProgressStyle::Json) {

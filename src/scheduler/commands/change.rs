@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::{Change, Definition, Deployment};
 use fleet_types::deployed_secrets::BLOB_ID_PREFIX;
-use fleet_types::ingress::{Route, Tls, check_claims, inspect};
+use fleet_types::ingress::{Route, Tls, check_claims, check_heirs, inspect};
 use fleet_types::limits::{
     CONTAINERS_A_PROJECT_MAX, COPIES_WITH_VOLUMES_MAX, NAME_BYTES_MAX, TEMPLATE_BYTES_MAX,
 };
@@ -115,6 +115,9 @@ pub fn apply(
     if matches!(change, Change::Up(_) | Change::Scale(_) | Change::Rollback(_)) {
         validate(state, name, &project)?;
         super::copy_volumes::validate(state, name, &project)?;
+    }
+    if matches!(change, Change::Remove { .. } | Change::Down { .. }) {
+        check_heirs(state, name, &project).or_else(|error| refuse(error.to_string()))?;
     }
     if makes_version(change) {
         blobs.extend(history::record(&mut project, restores, given));

@@ -6,7 +6,8 @@
 //! Start reading at [`apply`] in `change`, which applies and validates the command. `history` keeps the earlier versions for
 //! a rollback, and `home` gives a project another home host. [`mounts`] finds the paths and volumes in a template.
 //!
-//! `reach_warnings`, `socket_proxies` and `left_secrets` have the warnings that the sender of a deployment gets.
+//! `reach_warnings`, `socket_proxies` and `left_secrets` have the warnings that the sender of a deployment gets. `harms` has
+//! what it must confirm.
 //!
 //! Most tests of this crate are scenarios of the planner, because they follow a command to its containers.
 
@@ -15,6 +16,7 @@ mod change;
 mod checkouts;
 mod conversion;
 mod copy_volumes;
+mod harms;
 mod held_files;
 mod history;
 mod home;
@@ -33,6 +35,7 @@ pub use brought_home::assume_brought_home;
 pub use change::{Changed, Given, apply, is_name};
 pub use checkouts::KeptModes;
 pub use conversion::ServiceChange;
+pub use harms::Comparison;
 pub use history::{Edition, edition, is_same, kept_images};
 pub use home::{data_home, move_data_home};
 pub use left_secrets::left_secret_warnings;
@@ -42,4 +45,3 @@ pub use rollback_effects::rollback_effects;
 pub use route_changes::route_changes;
 pub use shared_volumes::with_implied_singletons;
 pub use socket_proxies::proxy_warnings;
-pub use variables::LostVariables;

@@ -1,6 +1,7 @@
 //! Names the version that a rollback brings back, and all that it takes away (pure).
 
 use fleet_types::api::{Action, Decision};
+use fleet_types::ingress::lost_protections;
 use fleet_types::{Project, Service};
 
 /// What a version lacks. The number is that of the version.
@@ -38,9 +39,10 @@ pub fn rollback_effects(name: &str, before: &Project, after: &Project) -> Vec<De
         .services
         .iter()
         .flat_map(|(service, old)| losses(version, service, old, after.services.get(service)));
-    let opened = before.routes().filter_map(|(_, route)| {
-        let key = route.lost_protection(after.routes().map(|(_, route)| route))?;
-        Some((format!("protection of {}", route.url()), Lack::Protection(version, key)))
+    let [old_routes, new_routes] =
+        [before, after].map(|project| project.routes().map(|(_, route)| route));
+    let opened = lost_protections(old_routes, new_routes).into_iter().map(|(route, key)| {
+        (format!("protection of {}", route.url()), Lack::Protection(version, key))
     });
     let removed =
         removed.chain(opened).map(|(name, lack)| decision(Action::Remove, name, lack.to_string()));

@@ -1,14 +1,14 @@
 //! Adds what follows from a decoded project: names, the default network, implied dependencies,
 //! the active profiles, and the contents of `env_file` and `label_file`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::StoredSecrets;
 use crate::context::Context;
 use crate::locate::warn_of_unused;
 use crate::syntax::env_file;
-use crate::{Dependency, Error, Mapping, Project, Service, Variables};
+use crate::{Dependency, Error, Mapping, Project, Service, Usage, Variables};
 
 /// Adds the default network, the resources' names and what each service's keys imply.
 pub(crate) fn add_implied(project: &mut Project, context: &mut Context<'_>) -> Result<(), Error> {
@@ -118,6 +118,43 @@ pub(crate) struct Outer<'a> {
     pub(crate) folder: &'a Path,
     /// The `env_file` of all services.
     pub(crate) env_files: BTreeSet<PathBuf>,
+    /// The result of [`askers`].
+    pub(crate) askers: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Outer<'_> {
+    /// Whether a secret that doesn't stand for the `env_file` at `path` still replaces its line with that name.
+    fn replaces_line(&self, name: &str, service: &str, path: &Path) -> bool {
+        let Some(secret) = self.secrets.0.get(name) else { return false };
+        let is_default_file = path == self.folder.join(".env");
+        match &secret.file {
+            Some(file) => is_default_file && !self.env_files.contains(&self.folder.join(file)),
+            // A line with the name of another service's secret is a namesake.
+            None => {
+                is_default_file || self.askers.get(name).is_none_or(|all| all.contains(service))
+            }
+        }
+    }
+}
+
+/// For each stored secret, the services that name it in the Compose file.
+pub(crate) fn askers(
+    project: &Project,
+    secrets: &StoredSecrets,
+    usage: &Usage,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut askers = BTreeMap::<String, BTreeSet<String>>::new();
+    for (name, service) in project.services.iter().chain(&project.disabled_services) {
+        let filled = usage.of_service(name).filled;
+        let passed = service.environment.iter().filter(|(_, value)| value.is_none());
+        let mounted = service.secrets.iter().filter_map(|own| project.secrets.get(&own.source));
+        let mounted = mounted.flat_map(|secret| [&secret.name, &secret.environment]);
+        let asked = filled.iter().chain(passed.map(|(variable, _)| variable)).chain(mounted);
+        for secret in asked.filter(|secret| secrets.0.contains_key(*secret)) {
+            askers.entry(secret.clone()).or_default().insert(name.clone());
+        }
+    }
+    askers
 }
 
 /// Gives the variables without values those of the project, and reads the service's files.
@@ -163,8 +200,8 @@ pub(crate) fn read_variables(
     Ok(())
 }
 
-/// Returns the variables of a service's `env_file`. A secret of the cluster replaces the variable with its name. One
-/// that was read from such a file also stands for it where the file, or its line, is missing.
+/// Returns the variables of a service's `env_file`. A secret that was read from such a file replaces its line, and also
+/// stands for it where the file, or the line, is missing.
 fn read_env_files(
     service: &Service,
     outer: &Outer<'_>,
@@ -179,7 +216,6 @@ fn read_env_files(
         let is_emptied = outer.variables.get(name).is_some_and(String::is_empty);
         Some((name.clone(), if is_emptied { "" } else { stored }.to_owned()))
     };
-    let is_of_a_service = |file: &String| outer.env_files.contains(&outer.folder.join(file));
     let mut variables = Mapping::new();
     let mut replaced = Mapping::new();
 
@@ -194,11 +230,15 @@ fn read_env_files(
             context.usage.present().lacks_env_file = true;
         }
 
-        let named = outer.secrets.0.iter().filter(|(name, secret)| {
-            variables.contains_key(*name) && !secret.file.as_ref().is_some_and(is_of_a_service)
-        });
-        let named = named.map(|(name, _)| name);
+        let named = variables.keys().filter(|name| outer.replaces_line(name, &service.name, path));
         let secrets: Mapping = named.chain(stored).filter_map(value).collect();
+        let used = context.usage.present();
+        for (name, value) in
+            secrets.iter().filter(|(name, _)| !service.environment.contains_key(*name))
+        {
+            let names = if value.is_empty() { &mut used.blank } else { &mut used.stored_lines };
+            names.insert(name.clone());
+        }
         warn_of_unused(path, &variables, &secrets, context);
         let lines = variables
             .iter()

@@ -37,11 +37,12 @@ mod tree;
 mod uninterpolated;
 mod usage;
 
+pub use decode::distance;
 pub use error::Error;
 pub use keys::{Key, keys};
 pub use load::{
-    check_readable, extension_text, load, load_outline, load_without, project_folder, project_name,
-    variables,
+    check_readable, extension_text, is_named_after_folder, load, load_outline, load_without,
+    project_folder, project_name, variables,
 };
 pub use options::{Omitted, Options};
 pub use print::{PrintError, to_yaml};

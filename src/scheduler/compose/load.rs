@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::assemble::{Scope, assemble};
 use crate::complete::Outer;
 use crate::context::{Context, Disk, Files};
-use crate::locate::{Location, NAME_VARIABLE, STDIN, given_name};
+use crate::locate::{Location, NAME_VARIABLE, STDIN, given_name, written_name};
 use crate::syntax::interpolate::interpolate;
 use crate::tree::{Entries, Node};
 use crate::usage::Part;
@@ -69,6 +69,21 @@ pub fn project_name(options: &Options) -> Result<String, Error> {
         Some(name) => Ok(name),
         None => location.name_from_files(&location.read(options, context)?, context),
     }
+}
+
+/// Whether the project has its name only from its folder: no flag, variable or `name` gives one.
+///
+/// # Errors
+///
+/// Those of [`project_name`].
+pub fn is_named_after_folder(options: &Options) -> Result<bool, Error> {
+    if given_name(options, &options.environment)?.is_some() {
+        return Ok(false);
+    }
+    let context = &mut Context::new(&Disk, &options.current_dir);
+    let location = Location::find(options, context)?;
+    Ok(given_name(options, &location.variables)?.is_none()
+        && written_name(&location.read(options, context)?).is_none())
 }
 
 /// Returns the folder in which the project's relative paths begin.
@@ -151,6 +166,7 @@ fn load_in(options: &Options, context: &mut Context<'_>) -> Result<Project, Erro
     let env_files = project.services.values().flat_map(|service| &service.env_file);
     let outer = Outer {
         env_files: env_files.map(|file| PathBuf::from(&file.path)).collect(),
+        askers: complete::askers(&project, &options.secrets, &context.usage),
         variables: &project.environment,
         secrets: &options.secrets,
         folder: &project.working_dir,
@@ -169,6 +185,7 @@ fn load_in(options: &Options, context: &mut Context<'_>) -> Result<Project, Erro
     project.has_unread_env_files = context.omitted.env_files;
     project.stored_secrets.clone_from(&options.secrets);
     project.usage = std::mem::take(&mut context.usage);
+    project.usage.shell = options.environment.keys().cloned().collect();
     project.environment.append(&mut context.included_variables);
     project.drop_unused();
     project.warnings = std::mem::take(&mut context.warnings);

@@ -7,6 +7,7 @@ use crate::context::Context;
 use crate::syntax::env_file;
 use crate::syntax::interpolate::interpolate;
 use crate::syntax::yaml::{self, Document};
+use crate::tree::Node;
 use crate::{Error, Mapping, Options, Place};
 
 const FILE_NAMES: [&str; 4] =
@@ -147,9 +148,7 @@ impl Location {
         files: &[(PathBuf, Vec<Document>)],
         context: &mut Context<'_>,
     ) -> Result<String, Error> {
-        let documents = files.iter().flat_map(|(_, documents)| documents);
-        let mut names = documents.filter_map(|document| document.root.get("name"));
-        let name = match names.rfind(|node| node.text().is_some_and(|text| !text.is_empty())) {
+        let name = match written_name(files) {
             Some(node) => {
                 let text = node.text().unwrap_or_default();
                 interpolate(text, &[&self.variables], &node.place, context)?
@@ -158,6 +157,13 @@ impl Location {
         };
         Some(normalize(&name)).filter(|name| !name.is_empty()).ok_or(Error::BadProjectName { name })
     }
+}
+
+/// The last `name` of the files that is not empty.
+pub(crate) fn written_name(files: &[(PathBuf, Vec<Document>)]) -> Option<&Node> {
+    let documents = files.iter().flat_map(|(_, documents)| documents);
+    let mut names = documents.filter_map(|document| document.root.get("name"));
+    names.rfind(|node| node.text().is_some_and(|text| !text.is_empty()))
 }
 
 /// The files of `--env-file`, or else those of `COMPOSE_ENV_FILES`.

@@ -9,10 +9,16 @@ pub struct VariableUse {
     pub filled: BTreeSet<String>,
     /// Those that are not set, and give nothing.
     pub emptied: BTreeSet<String>,
-    /// Those that are not set, and give their default.
+    /// Those that give their default.
     pub defaulted: BTreeSet<String>,
+    /// Those that are set to an empty text, and give nothing.
+    pub blank: BTreeSet<String>,
+    /// Those whose value is the default that they would give anyway.
+    pub like_default: BTreeSet<String>,
     /// Those that its `env_file` gives it, and that are not empty.
     pub from_files: BTreeSet<String>,
+    /// The lines of its `env_file` that have the value of a stored secret.
+    pub stored_lines: BTreeSet<String>,
     /// Whether an `env_file` that is not required doesn't exist.
     pub lacks_env_file: bool,
 }
@@ -25,6 +31,8 @@ pub struct Usage {
     parts: BTreeMap<Part, VariableUse>,
     /// The services that each one extends.
     bases: BTreeMap<String, BTreeSet<String>>,
+    /// The names of the variables that the shell sets.
+    pub shell: BTreeSet<String>,
 }
 
 /// A part of a project.
@@ -48,7 +56,7 @@ impl Usage {
     pub(crate) fn note(&mut self, name: &str, value: Option<&str>, has_default: bool) {
         let present = self.present();
         let names = match value {
-            Some("") => return,
+            Some("") => &mut present.blank,
             Some(_) => &mut present.filled,
             None if has_default => &mut present.defaulted,
             None => &mut present.emptied,
@@ -76,6 +84,8 @@ impl Usage {
             all.filled.extend(part.filled.iter().cloned());
             all.emptied.extend(part.emptied.iter().cloned());
             all.defaulted.extend(part.defaulted.iter().cloned());
+            all.blank.extend(part.blank.iter().cloned());
+            all.like_default.extend(part.like_default.iter().cloned());
         }
         all
     }

@@ -32,7 +32,7 @@ pub(crate) fn user() -> String {
 }
 
 /// The name of this machine. macOS has no `/proc`, but a program for it.
-fn machine() -> String {
+pub(crate) fn machine() -> String {
     let of_program = || Some(std::process::Command::new("hostname").output().ok()?.stdout);
     let name = std::fs::read("/proc/sys/kernel/hostname").ok().or_else(of_program);
     String::from_utf8_lossy(&name.unwrap_or_default()).trim().to_owned()
@@ -40,14 +40,38 @@ fn machine() -> String {
 
 /// The commit of the clone that has this folder, with `-dirty` if a tracked file differs from it.
 pub async fn commit(folder: &Path) -> Option<String> {
+    commit_of_status(
+        &git(folder, &["status", "--porcelain=v2", "--branch", "--untracked-files=no"]).await?,
+    )
+}
+
+/// The name of the repository from which this folder was cloned, followed by the folder's path in it.
+pub(crate) async fn repository(folder: &Path) -> Option<String> {
+    let (url, prefix) = tokio::join!(
+        git(folder, &["config", "--get", "remote.origin.url"]),
+        git(folder, &["rev-parse", "--show-prefix"])
+    );
+    Some(format!("{}/{}", repository_name(&url?)?, prefix?.trim_end()))
+}
+
+/// The part of a remote's URL that is the same over ssh and HTTPS, and in a fork. A path of this machine has none.
+fn repository_name(url: &str) -> Option<String> {
+    let url = url.trim().trim_end_matches('/');
+    if !url.contains(':') || url.starts_with("file:") {
+        return None;
+    }
+    Some(url.rsplit(['/', ':']).next()?.trim_end_matches(".git").to_lowercase())
+}
+
+/// The output of a command of git that has succeeded.
+async fn git(folder: &Path, arguments: &[&str]) -> Option<String> {
     // A clone's own settings could name a program to run.
     let mut git = Command::new("git");
     git.args(["-c", "core.fsmonitor=false", "--no-optional-locks", "-C"]).arg(folder);
-    git.args(["status", "--porcelain=v2", "--branch", "--untracked-files=no"]);
-    git.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+    git.args(arguments).stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
 
     let output = tokio::time::timeout(GIT_TIME_MAX, git.output()).await.ok()?.ok()?;
-    commit_of_status(&String::from_utf8_lossy(&output.stdout))
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn commit_of_status(status: &str) -> Option<String> {
@@ -62,6 +86,14 @@ fn commit_of_status(status: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repository_has_one_name_for_all_ways_to_it() {
+        for url in ["git@example.com:acme/shop.git\n", "https://me:token@example.com/fork/Shop/"] {
+            assert_eq!(repository_name(url).as_deref(), Some("shop"), "{url}");
+        }
+        assert_eq!(repository_name("/srv/shop/."), None);
+    }
 
     #[test]
     fn a_commit_with_changed_files_is_marked() {

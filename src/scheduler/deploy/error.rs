@@ -49,6 +49,13 @@ pub enum DeployError {
         printable(host)
     )]
     FormerHostLate { project: String, host: String },
+    #[error(
+        "The project {project} was deployed from {}, and seems to be another application whose folder has the same \
+         name. Nothing has changed. To keep the two apart, give this one its own \"name:\" in its Compose file. If it \
+         is the same application, write \"name: {project}\" there, or add \"-p {project}\"",
+        printable(place)
+    )]
+    OtherApplication { project: String, place: String },
     #[error("Docker Compose runs the project {project}. Name no service, to take all of it over")]
     PartialTakeOver { project: String },
     #[error(

@@ -18,6 +18,7 @@ use fleet_types::api::{
     Accepted, Activity, Change, FleetView, HostChange, HostView, Manner, ProjectView, UseView,
 };
 use fleet_types::deployed_secrets::SecretListing;
+use fleet_types::harms::Consent;
 use fleet_types::images::{ImageMemory, ImageOrder};
 use fleet_types::incidents::Incident;
 use fleet_types::secrets::{Secret, SecretChange, SecretOutcome, Secrets};
@@ -53,6 +54,8 @@ pub struct Fleet {
     is_remote: bool,
     /// How the servers name this process's user in their log and in the history.
     user: Arc<str>,
+    /// The harms that the user has confirmed, for all changes of this client.
+    consent: Arc<Consent>,
     /// The connection that carries the streams to the Engines. It is opened when it is first needed.
     link: Arc<tokio::sync::Mutex<Option<Link>>>,
     clients: Arc<parking_lot::Mutex<Clients>>,
@@ -71,10 +74,21 @@ impl Fleet {
             transport: Arc::new(transport),
             is_remote,
             user: crate::author::user().into(),
+            consent: Arc::default(),
             link: Arc::default(),
             clients: Arc::default(),
             tasks: Tasks::new(),
         }
+    }
+
+    /// The same client for a user who has confirmed some [harms](fleet_types::harms).
+    #[must_use]
+    pub fn with_consent(self, consent: Consent) -> Self {
+        Self { consent: Arc::new(consent), ..self }
+    }
+
+    pub(crate) fn consent(&self) -> &Consent {
+        &self.consent
     }
 
     /// Whether the server is on another machine, so that it doesn't have this one's files.
@@ -114,8 +128,12 @@ impl Fleet {
     ) -> Result<Option<Accepted>> {
         let timeout = timeout.map(|seconds| seconds.to_string());
         let timeout = timeout.as_deref().map(|seconds| ("timeout", seconds));
-        let query: Vec<_> =
-            is_dry_run.then_some(("dry-run", "")).into_iter().chain(timeout).collect();
+        let accepted = self.consent.list();
+        let accepted = accepted.as_deref().map(|names| ("accept", names));
+        let query: Vec<_> = [is_dry_run.then_some(("dry-run", "")), timeout, accepted]
+            .into_iter()
+            .flatten()
+            .collect();
         self.find(Request { name, query: &query, may_be_missing: true, ..put(PROJECT, change)? })
             .await
     }

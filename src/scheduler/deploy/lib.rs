@@ -37,9 +37,12 @@ mod fake_engine;
 mod files;
 mod fleet;
 mod former_containers;
+#[cfg(test)]
+mod harm_tests;
 mod health;
 pub mod images;
 mod logs;
+mod ownership;
 mod pending;
 mod proxies;
 mod snapshot;
@@ -54,10 +57,12 @@ mod waiter;
 pub use author::commit;
 pub use client_config::{ClientSetting, client_setting};
 pub use error::DeployError;
+pub use files::Edit;
 pub use fleet::Fleet;
 pub use logs::FailureLogs;
+pub use ownership::check_ownership;
 pub use pending::{Aftermath, ChangeReport, ChangeRequest, Finished, PendingChange, Sent};
-pub use snapshot::{FleetSnapshot, Notify, TakeOver};
+pub use snapshot::{FleetSnapshot, Notify, Prepared, TakeOver};
 pub use standby_move::{MoveError, StandbyMove};
 pub use translate::{
     Context, DataPath, KEYS, TranslateError, Translated, UnsentTree, own_volumes, translate,

@@ -10,6 +10,7 @@ use fleet_types::outcome::{Expectation, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::error::DeployError;
+use crate::files::Edit;
 use crate::fleet::Fleet;
 use crate::images::Notice;
 use crate::logs::FailureLogs;
@@ -33,6 +34,8 @@ pub struct ChangeRequest {
     pub manner: Manner,
     /// What the sender waits for. For `up` and `rollback`, the server derives the same from the change.
     pub expectation: Expectation,
+    /// The writable paths that get new content just before the change.
+    pub edits: Vec<Edit>,
 }
 
 /// What a server has done with a change.
@@ -103,7 +106,8 @@ pub enum Aftermath {
 impl ChangeRequest {
     /// A request that waits for the services which the change names.
     pub fn new(project: &str, change: Change, manner: Manner) -> Self {
-        Self { project: project.to_owned(), expectation: Expectation::of(&change), change, manner }
+        let expectation = Expectation::of(&change);
+        Self { project: project.to_owned(), expectation, change, manner, edits: Vec::new() }
     }
 
     /// Sends the change. `None` if the fleet doesn't have the project, and the change needs it.
@@ -121,7 +125,15 @@ impl ChangeRequest {
     ///
     /// Those of [`Self::send`].
     pub async fn send_with_report(self, fleet: &Fleet) -> Result<Option<(Sent, ChangeReport)>> {
-        let Self { project, change, manner, mut expectation } = self;
+        let Self { project, change, manner, mut expectation, edits } = self;
+        if !edits.is_empty() && !manner.is_dry_run {
+            // No file changes for a deployment that the server would refuse.
+            fleet.change(&project, &change, Manner { is_dry_run: true, ..manner }).await?;
+            for edit in edits {
+                Box::pin(edit.send(fleet, &project)).await?;
+            }
+        }
+
         let before = fleet.project(&project).await?.map(Box::new);
         let Some(accepted) = fleet.change(&project, &change, manner).await? else {
             return Ok(None);

@@ -8,17 +8,19 @@ use compose::Project;
 use engines::{Engines as _, found};
 use fleet_types::api::{Deployment, FleetView, ProjectView};
 use fleet_types::confinement::check_template;
+use fleet_types::harms::Harms;
 use fleet_types::images::{Asker, ImageMemory};
 use fleet_types::{DataHome, Phase};
 
 use crate::error::DeployError;
-use crate::files::Files;
+use crate::files::{Edit, Files};
 use crate::fleet::Fleet;
 use crate::former_containers::wait_for_reports;
 use crate::health::check_health_checks;
 use crate::images::{self, Keychain, Notice, local_engine};
+use crate::ownership::origin_of;
 use crate::proxies::proxy_variables;
-use crate::translate::{Context, add_side_images, translate};
+use crate::translate::{Context, add_side_images, misspelt_keys, translate};
 
 /// Receives the lines that a user may want to read while a deployment is prepared.
 pub type Notify<'a> = &'a dyn Fn(Notice<'_>);
@@ -49,6 +51,15 @@ pub struct TakeOver {
     pub host: String,
     /// Their names, each with whether it restarts with its volumes. Otherwise it stops.
     pub containers: Vec<(String, bool)>,
+}
+
+/// The result of [`FleetSnapshot::prepare`].
+#[derive(Clone, Debug)]
+pub struct Prepared {
+    /// What the server gets.
+    pub deployment: Deployment,
+    /// The writable paths that were edited on this machine, for [`ChangeRequest::edits`](crate::ChangeRequest::edits).
+    pub edits: Vec<Edit>,
 }
 
 /// Warns of a build from another commit than this folder's. The version then doesn't count as that commit.
@@ -162,7 +173,8 @@ impl FleetSnapshot {
         mut context: Context,
         options: &images::Options,
         notify: Notify<'_>,
-    ) -> Result<Deployment> {
+    ) -> Result<Prepared> {
+        self.confirm(&misspelt_keys(project), notify)?;
         self.home().clone_into(&mut context.home);
         self.check_home(project, &context)?;
         check_health_checks(self, project, notify).await?;
@@ -192,7 +204,8 @@ impl FleetSnapshot {
             images::resolve(&with_images, images, options).await
         };
         let mut origins = BTreeMap::new();
-        let mut commit = crate::author::commit(&project.working_dir).await;
+        let (mut commit, origin) =
+            tokio::join!(crate::author::commit(&project.working_dir), Box::pin(origin_of(project)));
         for (name, resolved) in self.work_on_images(notify, resolve).await? {
             let is_service = project.services.contains_key(&name)
                 || project.disabled_services.contains_key(&name);
@@ -206,18 +219,28 @@ impl FleetSnapshot {
             context.credentials.extend(resolved.credentials.map(|login| (name.clone(), login)));
             context.images.insert(name, resolved.image);
         }
-        let mut translated = Box::pin(files.send_all(first, context)).await?;
+        let (mut translated, edits) = Box::pin(files.send_all(first, context)).await?;
         self.add_former_subnets(&mut translated.deployment).await?;
         translated.warnings.extend(self.foreign_networks(&project.name, &translated.deployment));
         for warning in &translated.warnings {
             notify(Notice::Warning(warning));
         }
-        Ok(Deployment {
+        let deployment = Deployment {
             take_over: self.former_host.clone(),
             commit,
             origins,
+            origin: Some(origin),
             ..translated.deployment
-        })
+        };
+        Ok(Prepared { deployment, edits })
+    }
+
+    /// Warns of the harms that only the files show. Fails with those that the user has not confirmed.
+    pub(crate) fn confirm(&self, harms: &Harms, notify: Notify<'_>) -> Result<(), Harms> {
+        for warning in harms.check(|_, name| self.fleet.consent().covers(name))? {
+            notify(Notice::Warning(&warning));
+        }
+        Ok(())
     }
 
     /// A warning for each network that the project would use without having created it. Anybody who creates a

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::{Options, StoredSecret, StoredSecrets};
-use fleet_commands::{Given, LostVariables, apply};
+use fleet_commands::{Comparison, Given, apply};
 use fleet_types::api::{Change, Deployment};
 use fleet_types::images::{Choice, ImageMemory, ImageOrder, Provenance, Situation, Tag};
+use fleet_types::secrets::Secrets;
 use fleet_types::template::Template;
 use fleet_types::{Host, Image, Project, State};
 use record::{Raw, Record as _};
@@ -208,10 +209,16 @@ impl Team {
         self.blobs.extend(changed.blobs);
 
         let before = self.state.projects.get(name);
-        if let (Change::Up(deployment), Some(before)) = (change, before) {
-            let lost =
-                LostVariables::of(before, &changed.project, deployment, &|id| self.blobs.get(id));
-            if !lost.emptied.is_empty() {
+        if let (Change::Up(_), Some(before)) = (change, before) {
+            let comparison = Comparison {
+                change,
+                before,
+                removed: &BTreeMap::new(),
+                after: &changed.project,
+                stored: &Secrets::default(),
+                blob: &|id| self.blobs.get(id),
+            };
+            if comparison.harms().names().next().is_some() {
                 return false;
             }
         }

@@ -12,7 +12,7 @@ use crate::files::renew_mounts;
 use crate::fleet::Fleet;
 use crate::images::{self, Notice, PullPolicy, Rebuild};
 use crate::pending::{ChangeRequest, Sent};
-use crate::snapshot::{FleetSnapshot, Notify};
+use crate::snapshot::{FleetSnapshot, Notify, Prepared};
 use crate::translate::{Context, relies_on_shared_key, standby_rule};
 
 /// What the flags of `up` ask for. The default deploys all services, and waits until they have started.
@@ -137,8 +137,12 @@ impl<'a> Up<'a> {
         let UpOptions { build, pull, manner, remove_orphans, .. } = self.options;
         let images = images::Options { build, pull, is_dry_run: manner.is_dry_run };
         let context = Context { may_replace: !self.options.no_recreate, ..Context::default() };
-        let mut deployment = snapshot.prepare(&self.selected, context, &images, notify).await?;
+        let Prepared { mut deployment, edits } =
+            snapshot.prepare(&self.selected, context, &images, notify).await?;
         self.apply_options(&mut deployment);
+        for edit in &edits {
+            edit.recreate_users(&mut deployment);
+        }
         rescale_kept(snapshot, &mut deployment, notify);
         check_gated_keys(&snapshot.hosts, &deployment)?;
         // A server of an earlier release would drop the key. It also drops this field of all hosts from its answer.
@@ -157,9 +161,7 @@ impl<'a> Up<'a> {
             anyhow::bail!(fleet_types::IngressProblem::ServersOutdated);
         }
         if let Some(view) = &snapshot.stored {
-            let opened = opened_routes(&view.project, &deployment);
-            for warning in renew_mounts(&view.containers, &mut deployment).into_iter().chain(opened)
-            {
+            for warning in renew_mounts(&view.containers, &mut deployment) {
                 notify(Notice::Warning(&warning));
             }
         }
@@ -170,7 +172,8 @@ impl<'a> Up<'a> {
         for warning in backup_warnings(snapshot, &deployment) {
             notify(Notice::Warning(&warning));
         }
-        Ok(ChangeRequest::new(&self.selected.name, Change::Up(Box::new(deployment)), manner))
+        let change = Change::Up(Box::new(deployment));
+        Ok(ChangeRequest { edits, ..ChangeRequest::new(&self.selected.name, change, manner) })
     }
 
     fn apply_options(&self, deployment: &mut Deployment) {
@@ -282,13 +285,11 @@ fn has_restic(host: &fleet_types::Host) -> Option<bool> {
     host.files.as_ref()?.has_restic
 }
 
-/// A warning for each backup that the deployment ends, and one if hosts can't make the others.
+/// A warning for each backup that ends with its service, and one if hosts can't make the others.
 fn backup_warnings(snapshot: &FleetSnapshot, deployment: &Deployment) -> Vec<String> {
     let mut warnings = Vec::new();
     for (name, old) in snapshot.stored.iter().flat_map(|view| &view.project.services) {
-        let new = deployment.services.get(name).filter(|_| !deployment.keep.contains(name));
-        let lacks_rule = new.is_some_and(|new| new.service.upkeep.backup.is_none());
-        if old.upkeep.backup.is_some() && (lacks_rule || deployment.orphans.contains(name)) {
+        if old.upkeep.backup.is_some() && deployment.orphans.contains(name) {
             warnings.push(format!(
                 "{name} loses its x-backup, and gets no further backup; the earlier ones stay"
             ));
@@ -306,29 +307,6 @@ fn backup_warnings(snapshot: &FleetSnapshot, deployment: &Deployment) -> Vec<Str
         ));
     }
     warnings
-}
-
-/// A warning for each protected route that the deployment opens, as an outdated file would.
-fn opened_routes(stored: &fleet_types::Project, deployment: &Deployment) -> Vec<String> {
-    let kept = stored
-        .routes()
-        .filter(|(name, _)| stays_unchanged(stored, deployment, name))
-        .map(|(_, route)| route);
-    let new =
-        deployment.services.iter().filter(|(name, _)| !stays_unchanged(stored, deployment, name));
-    let next: Vec<_> =
-        new.flat_map(|(_, definition)| &definition.service.routes).chain(kept).collect();
-
-    let warnings = stored.routes().filter_map(|(_, route)| {
-        Some(format!("{} loses its {}", route.url(), route.lost_protection(next.iter().copied())?))
-    });
-    warnings.collect()
-}
-
-/// Whether a stored service keeps its definition in this deployment.
-fn stays_unchanged(stored: &fleet_types::Project, deployment: &Deployment, name: &str) -> bool {
-    stored.services.contains_key(name)
-        && (!deployment.services.contains_key(name) || deployment.keep.contains(name))
 }
 
 /// The named services, with their dependencies unless `no_deps`. The server then skips their conditions.

@@ -29,7 +29,8 @@
 //! With `?index=N`, the read of a project waits until its [`ProjectView::index`] is above `N`, but at
 //! most for a few seconds.
 //!
-//! A `PUT` may have `?by=USER`, which is how the caller names itself in the log and in the history.
+//! A `PUT` may have `?by=USER`, which is how the caller names itself in the log and in the history. A change
+//! with [harms](crate::harms) needs `?accept=NAME,NAME`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,6 +166,12 @@ pub struct Deployment {
     /// The clone from which the files come.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checkout: Option<Checkout>,
+    /// Its folder, and what tells its application from another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<crate::origin::Origin>,
+    /// The secrets that each service uses, although they were stored for an `env_file` that it doesn't read.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub foreign_secrets: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The variables of a service that are not set on the sender's machine.
@@ -179,8 +186,10 @@ pub struct UnsetVariables {
     pub has_env_file: bool,
     /// Whether an `env_file` that is not required doesn't exist.
     pub lacks_env_file: bool,
-    /// The variables that are set to an empty text. They may be missing from such a file.
+    /// The variables that the shell sets to an empty text. They may be missing from such a file.
     pub agreed: BTreeSet<String>,
+    /// The sender's [place](crate::origin::Origin::place).
+    pub place: String,
 }
 
 /// What tells the owners and modes that a user has chosen from those that a clone happens to have.

@@ -104,6 +104,11 @@ impl OlderSecrets {
         }
     }
 
+    /// Each secret with each of its services.
+    pub fn pairs(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().flat_map(|(secret, all)| all.iter().map(move |service| (secret, service)))
+    }
+
     /// A sentence for each secret.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(secret, services)| {
@@ -133,6 +138,26 @@ pub fn note_older_secrets(project: &mut Project, stored: &Secrets, blob: BlobByI
         previous.older_secrets = older_values(Some(service), &previous, stored, blob);
         service.previous = Some(previous);
     }
+}
+
+/// The names of the secrets that a service was deployed with. For a removed service, only its variables are known.
+pub fn secret_names(service: &Service, blob: BlobById<'_, '_>) -> BTreeSet<String> {
+    let variables = service.variables.iter().flat_map(|all| all.from_secrets.iter().cloned());
+    Deployed::read(service, blob).noted.secrets.into_keys().chain(variables).collect()
+}
+
+/// The variables that were secrets in `old`, and that have another value from the sender's machine in `new`.
+pub fn lost_secrets(old: &Service, new: &Service, blob: BlobById<'_, '_>) -> BTreeSet<String> {
+    let Some(variables) = &new.variables else { return BTreeSet::new() };
+    let mut names = &secret_names(old, blob) - &secret_names(new, blob);
+    names.retain(|name| variables.used.contains(name) || variables.from_files.contains(name));
+
+    let [old, new] = [old, new].map(|service| Deployed::read(service, blob));
+    names.retain(|name| {
+        let keeps_line = old.variable(name).is_some_and(|had| new.variable(name) == Some(had));
+        !keeps_line && !old.value(name).is_some_and(|had| new.has(name, had))
+    });
+    names
 }
 
 /// The secrets for which `restored` has neither the value of `running` nor the stored one.
@@ -186,9 +211,11 @@ impl<'a> Deployed<'a> {
 
     fn uses(&self, name: &str, secret: &Secret) -> bool {
         let variables = self.service.variables.as_ref();
-        variables.is_some_and(|all| all.used.contains(name) || all.from_files.contains(name))
-            || self.service.secrets.is_none()
-                && (self.file(name).is_some() || self.files().any(|file| file == secret.value))
+        variables.is_some_and(|all| {
+            all.used.contains(name)
+                || all.from_files.contains(name) && !all.own_lines.contains(name)
+        }) || self.service.secrets.is_none()
+            && (self.file(name).is_some() || self.files().any(|file| file == secret.value))
     }
 
     /// Its value of a secret, as far as that is known.

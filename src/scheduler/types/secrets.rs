@@ -3,11 +3,11 @@
 //! Only servers read this record. `up` fetches its values, and puts those that a service uses into the service's
 //! template. So a host gets a value only with a container that needs it, and a rollback brings the earlier one back.
 //!
-//! Secrets from `--from-env-file PATH` stand for the `env_file` with that path. They override its values, and the file
-//! may be missing. A path that no `env_file` names, and standard input, stand for `.env`. All secrets also fill
-//! `${NAME}` in the Compose file. Any other secret overrides the line with its name in every `env_file`, and `up`
-//! refuses that if two services have different values there. The shell overrides no value of an `env_file`, but can
-//! empty it. When a secret is removed, the value in `.env` applies again.
+//! A secret reaches the services that its source would have reached. Those from `--from-env-file PATH` stand for the
+//! `env_file` with that path: they override its values, and the file may be missing. A path that no `env_file` names stands for
+//! `.env`, whose secrets also fill `${NAME}` in the Compose file. So does a secret without a file, as from standard input.
+//! That one adds a line to no `env_file`. It replaces a line with its name, unless only other services ask for it by name, and
+//! `up` refuses that if two services have different values there. The shell overrides no value of an `env_file`, but can empty it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,7 +107,7 @@ pub enum SecretError {
     Missing(String),
 }
 
-/// The file for which a secret stands that was read from standard input, or from outside the project.
+/// The file for which a secret stands that was read from a file which no service names.
 pub const DEFAULT_FILE: &str = ".env";
 
 /// Whether a variable is needed before the project's secrets can be fetched.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::http::Method;
 use fleet_types::api::{Accepted, Change, HostChange};
+use fleet_types::harms::Consent;
 use fleet_types::overview::HostOverview;
 use fleet_types::{Goal, Project, Version};
 use serde::Serialize;
@@ -123,7 +124,7 @@ async fn rollback_warnings(
     let question = Question {
         method: Method::PUT,
         name,
-        query: &[("dry-run", "")],
+        query: &[("dry-run", ""), ("accept", Consent::ALL)],
         body: body.map_err(ApiError::unreachable)?,
         ..Question::read("internal/compose/project/")
     };
@@ -149,7 +150,10 @@ pub(super) async fn change_project(visit: &Visit<'_>, form: &Fields) -> Result<D
             Change::Rollback(Some(version.parse().map_err(|_invalid| no_number(version))?))
         }
     };
-    put(visit, "internal/compose/project/", visit.param("project"), &change).await?;
+    // The form of a rollback has shown its harms as warnings.
+    let is_rollback = matches!(change, Change::Rollback(_));
+    let query: &[_] = if is_rollback { &[("accept", Consent::ALL)] } else { &[] };
+    put(visit, "internal/compose/project/", (visit.param("project"), query), &change).await?;
     Ok(Done::Go(back_to_project(visit)))
 }
 
@@ -184,19 +188,19 @@ pub(super) async fn ask_for_host(visit: &Visit<'_>) -> Made {
 
 pub(super) async fn change_host(visit: &Visit<'_>) -> Result<Done, ApiError> {
     let change = HostChange { is_drained: Some(visit.page == "drain"), ..HostChange::default() };
-    put(visit, "internal/compose/host/", visit.param("name"), &change).await?;
+    put(visit, "internal/compose/host/", (visit.param("name"), &[]), &change).await?;
     Ok(Done::Go(named("host", visit.param("name"))))
 }
 
 async fn put(
     visit: &Visit<'_>,
     route: &'static str,
-    name: &str,
+    (name, query): (&str, &[(&str, &str)]),
     body: &(impl Serialize + Sync),
 ) -> Result<(), ApiError> {
     let body = serde_json::to_vec(body).map_err(ApiError::unreachable)?;
     visit
-        .send(Question { method: Method::PUT, name, body, ..Question::read(route) })
+        .send(Question { method: Method::PUT, name, query, body, ..Question::read(route) })
         .await
         .map(drop)
 }

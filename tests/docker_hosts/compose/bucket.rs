@@ -145,7 +145,7 @@ fn change_secrets<'a>(server: &'a Host, other: &Host) -> Project<'a> {
 
     keys.shell("echo second-password | portolan secret set PASSWORD; compose up -d");
     assert_has_password(&keys, "second-password");
-    keys.shell("compose rollback");
+    keys.shell("compose rollback --accept PASSWORD");
     assert_has_password(&keys, "first-password");
     keys.shell("rm .env; compose down");
     keys

@@ -195,9 +195,13 @@ fn deploy_from_laptop(laptop: &Host, home: &Host) {
          compose exec -T app sh -c 'echo second >>/db/rows'; compose down",
     );
     assert!(first.contains(&format!("lives at h1:{}", place.display())), "{first:?}");
+
+    // An edit arrives unless a container has changed the path too, and a refused command sends nothing.
+    blog.fails("echo other >db/rows; echo new >conf; compose up -d", &["--accept ./db\""]);
+    assert_eq!(std::fs::read_to_string(place.with_file_name("conf")).unwrap(), "first\n");
     let second =
-        blog.shell("echo other >db/rows; compose up -d --wait; compose exec -T app cat /db/rows");
-    assert!(second.stdout == "first\nsecond" && second.contains("not sent again"), "{second:?}");
+        blog.shell("compose up -d --wait --accept ./db; compose exec -T app cat /db/rows /conf");
+    assert_eq!(second.stdout, "first\nsecond\nnew");
 
     // With `:ro`, only what no container has changed comes from the laptop again.
     blog.write("compose.yaml", &yaml.replace(":/db'", ":/db:ro'").replace(":/conf'", ":/conf:ro'"));
@@ -208,8 +212,9 @@ fn deploy_from_laptop(laptop: &Host, home: &Host) {
 
     // A project that has begun on the home host keeps its data there.
     let notes = Project { prelude: &prelude, ..Project::new(laptop, "notes", NOTES) };
+    notes.fails("echo other >db; compose up -d", &["--accept ./db\""]);
     let rows =
-        notes.shell("echo other >db; compose up -d --wait; compose exec -T app cat /db | xargs");
+        notes.shell("compose up -d --wait --accept ./db; compose exec -T app cat /db | xargs");
     assert!(rows.stdout == "first second third" && rows.contains("h1:/srv/notes/db"), "{rows:?}");
 }
 

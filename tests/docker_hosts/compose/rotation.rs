@@ -64,9 +64,15 @@ fn rotate_as_the_manual_says(bank: &Project<'_>) {
 fn each_way_back_names_the_secret(bank: &Project<'_>) {
     let goes_back = "the secret APP_PASSWORD goes back to an older value in web";
     let page = "curl -s --unix-socket /run/portolan/admin.sock 'http://localhost/ui/rollback?project=bank&version=1'";
-    for line in [page, "compose rollback --dry-run", "compose --progress quiet rollback"] {
+    let accept = "--accept APP_PASSWORD,APP_USER";
+    bank.fails("compose rollback", &[accept]);
+    for line in [
+        page,
+        &format!("compose rollback --dry-run {accept}"),
+        &format!("compose --progress quiet rollback {accept}"),
+    ] {
         let said = bank.shell(line);
-        assert!(said.contains(goes_back) && said.contains("APP_USER"), "{said:?}");
+        assert!(said.contains("older value: APP_PASSWORD (web), APP_USER (web)"), "{said:?}");
         assert!(!said.contains("DB_PASSWORD"), "{said:?}");
     }
     bank.shell("portolan secret ls | grep '^APP_PASSWORD .* not yet in web$'");

@@ -1,6 +1,6 @@
 //! The file with a user's contexts, and which of them a command uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -40,6 +40,9 @@ pub(crate) struct Contexts {
     /// What each context has learned of its cluster.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) learned: BTreeMap<String, Learned>,
+    /// The contexts to which each project's folder was deployed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    folders: BTreeMap<String, BTreeSet<String>>,
     /// What a later version has added.
     #[serde(flatten)]
     later: serde_json::Map<String, serde_json::Value>,
@@ -95,6 +98,23 @@ impl Contexts {
 
         // A user may have given one cluster two names. Its id doesn't show that, because a restored cluster has the same.
         self.addresses.get(name) != self.addresses.get(&chosen)
+    }
+
+    /// The contexts to which a folder was deployed, if the one in use is none of them.
+    pub(crate) fn others_of_folder(&self, folder: &str) -> Vec<&str> {
+        let known = self.folders.get(folder).into_iter().flatten().filter(|name| self.has(name));
+        let known: Vec<_> = known.map(String::as_str).collect();
+        if known.iter().all(|name| self.is_other_than_chosen(name)) { known } else { Vec::new() }
+    }
+
+    /// Stores that a folder was deployed to a context. With only [`DEFAULT`], there is nothing to confuse.
+    pub(crate) fn remember_folder(mut self, folder: String, context: String) -> Result<()> {
+        if self.is_empty() || !self.folders.entry(folder).or_default().insert(context) {
+            return Ok(());
+        }
+        // Jobs of CI have a new folder each time.
+        self.folders.retain(|folder, _| std::path::Path::new(folder).exists());
+        self.save()
     }
 
     /// The first address of a context; `None` for [`DEFAULT`].
@@ -197,6 +217,25 @@ pub(super) fn check_address(address: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_folder_remembers_its_clusters_when_the_current_context_changes() {
+        let mut contexts = Contexts::default();
+        for (name, address) in [("prod", "ssh://p"), ("alias", "ssh://p"), ("staging", "ssh://s")] {
+            contexts.set(name, &[address.to_owned()]);
+        }
+        contexts.folders.insert("/shop".to_owned(), ["prod", "removed"].map(str::to_owned).into());
+
+        for (current, folder, expected) in [
+            ("staging", "/shop", &["prod"][..]),
+            ("staging", "/blog", &[]),
+            ("prod", "/shop", &[]),
+            ("alias", "/shop", &[]),
+        ] {
+            contexts.current = Some(current.to_owned());
+            assert_eq!(contexts.others_of_folder(folder), expected, "{current} {folder}");
+        }
+    }
 
     #[test]
     fn an_earlier_release_can_read_and_replace_a_context_with_several_servers() {

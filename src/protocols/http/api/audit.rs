@@ -3,8 +3,8 @@
 //! The server knows the user at its admin socket, or the token. Over ssh, a whole team may be root there. So the command
 //! line also says how it calls its user, and the name has both: `anna@laptop as root`. Only the last part is proven.
 
-use base::model::Feature;
 use controller::Sender;
+use fleet_types::harms::Consent;
 use http_server::Peer;
 use nix::unistd::{Uid, User};
 
@@ -33,13 +33,10 @@ impl Call {
 
     /// The caller, for the scheduler.
     pub(super) fn sender(&self) -> Sender {
-        let guards = &self.common.guards;
-        let is_new =
-            |replica: &server::replica::Replica| replica.was_founded_with(Feature::ProjectMemory);
         Sender {
             author: self.caller(),
             is_confined: self.scope().is_some(),
-            guards_by_default: guards.is_dev || guards.replica.as_ref().is_some_and(is_new),
+            consent: Some(Consent::of_list(self.params.get("accept").unwrap_or_default())),
         }
     }
 

@@ -61,6 +61,9 @@ pub(super) async fn change(mut call: Call) -> Outcome {
     let change = body(&mut call).await?;
     let name = call.required("Missing project name")?;
     let sender = call.sender();
+    if let Some(backups) = &call.common.guards.backups {
+        backups.check_drill(&change).await?;
+    }
     if !manner.is_dry_run {
         let (command, services) = describe(&change);
         call.log_command(command, &services);
@@ -222,7 +225,7 @@ pub(super) async fn options(call: Call) -> Outcome {
 
 /// The answer has the choice that applies, also if nobody has made one.
 fn shown_options(call: &Call, mut options: fleet_types::Options) -> Output {
-    options.guards_variables.get_or_insert(call.sender().guards_by_default);
+    options.guards_variables.get_or_insert(true);
     call.json(&options)
 }
 

@@ -117,7 +117,7 @@ pub(crate) fn suggestion<'a>(word: &str, known: impl Iterator<Item = &'a str>) -
 }
 
 /// Counts the insertions, deletions and replacements of bytes between two words.
-fn distance(one: &str, other: &str) -> usize {
+pub fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<_> = (0..=other.len()).collect();
     for a in one.bytes() {
         let mut diagonal = row[0];

@@ -9,5 +9,6 @@ mod project;
 pub(crate) mod special;
 mod types;
 
+pub use field::distance;
 pub(crate) use field::{Decode, Field, check_keys, suggestion};
 pub(crate) use project::{SECTIONS, check_top_level, project};

@@ -142,8 +142,18 @@ impl<'a> Expander<'a, '_> {
     fn substitute(&mut self, braced: &Braced<'_>, depth: usize) -> Result<(), Error> {
         let name = braced.name;
         let value = self.lookup(name);
-        let has_default = matches!(braced.operation, Some(('-', other)) if !other.is_empty());
-        self.context.usage.note(name, value, has_default);
+        let default = match braced.operation {
+            Some(('-', other)) if !other.is_empty() => Some(other),
+            _ => None,
+        };
+        let usage = &mut self.context.usage;
+        if braced.colon && value == Some("") && default.is_some() {
+            usage.note(name, None, true);
+        }
+        usage.note(name, value, default.is_some());
+        if value.is_some() && value == default {
+            usage.present().like_default.insert(name.to_owned());
+        }
 
         let value = value.filter(|value| !(braced.colon && value.is_empty()));
         match (braced.operation, value) {

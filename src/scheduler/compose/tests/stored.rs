@@ -100,6 +100,19 @@ fn neither_the_shell_nor_the_file_of_another_service_changes_a_line_of_an_env_fi
 }
 
 #[test]
+fn a_secret_replaces_no_line_that_only_has_its_name() {
+    let yaml = "services: {a: {image: a, env_file: a.env, command: '$SHARED'}, b: {image: b, command: '$ASKED $SHARED'}}";
+    let files = [("compose.yaml", yaml), ("a.env", "ASKED=own\nOF_DEFAULT=own\nSHARED=own")];
+    let stored = with_secrets(&[
+        ("ASKED", "stored", None),
+        ("OF_DEFAULT", "stored", Some(".env")),
+        ("SHARED", "stored", None),
+    ]);
+    let project = load_with(&files, &stored).unwrap();
+    assert_eq!(variables(&project), "ASKED=own OF_DEFAULT=own SHARED=stored");
+}
+
+#[test]
 fn an_import_cuts_no_value_and_an_error_quotes_none() {
     let read =
         |is_raw| crate::read_env_file("a.env", b"A=1\nKEY=ab$cd9".into(), is_raw, &[].into());

@@ -310,6 +310,7 @@ impl Admin {
             let mut accepted = Accepted { relocation, conversions, dns, ..Accepted::default() };
             accepted.revision = changed.project.revision;
             accepted.warnings = standby.warnings;
+            accepted.warnings.extend(command.check_harms(&changed)?);
             accepted.warnings.extend(command.review_secrets(&mut changed));
             if let Change::Up(deployment) = change {
                 command.review_deployment(deployment, &changed, &mut accepted)?;

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use client::{Raw, Record as _, Stored};
-use fleet_commands::{Changed, LostVariables, left_secret_warnings, proxy_warnings};
+use fleet_commands::{Changed, Comparison, left_secret_warnings, proxy_warnings};
 use fleet_types::api::{Accepted, Change, Deployment};
-use fleet_types::deployed_secrets::{OlderSecrets, note_older_secrets};
+use fleet_types::deployed_secrets::note_older_secrets;
+use fleet_types::images::ImageMemory;
 use fleet_types::secrets::Secrets;
 use fleet_types::{Project, State, keys};
 
 use super::error::{AdminError, refuse};
+use super::memory::decoded;
 use super::sender::Sender;
 use crate::differences;
 
@@ -57,11 +59,37 @@ impl<'a> Command<'a> {
         earlier.iter().find(|version| version.number == restored)?.commit.clone()
     }
 
+    /// Returns the warnings about the harms of the command.
+    ///
+    /// # Errors
+    ///
+    /// If the sender has not confirmed one of them.
+    pub(super) fn check_harms(&self, changed: &Changed) -> Result<Vec<String>, AdminError> {
+        let Some(consent) = &self.sender.consent else { return Ok(Vec::new()) };
+        let memory: ImageMemory =
+            decoded(self.records.get(&format!("{}{}", keys::PINNED, self.project)))?;
+        let none = Project::default();
+        let comparison = Comparison {
+            change: self.change,
+            before: self.state.projects.get(self.project).unwrap_or(&none),
+            removed: &memory.removed,
+            after: &changed.project,
+            stored: &self.secrets_of(self.project),
+            blob: &|id| changed.blobs.get(id).or(self.stored_blob(id)),
+        };
+
+        let is_guard_off = self.state.options.guards_variables == Some(false);
+        let harms = comparison.harms();
+        harms
+            .check(|harm, name| consent.covers(name) || is_guard_off && harm.concerns_variables())
+            .or_else(|open| refuse(open.to_string()))
+    }
+
     /// Says in the answer what an `up` changes.
     ///
     /// # Errors
     ///
-    /// If it would take values from the running services.
+    /// If the sender can't read the project's secrets.
     pub(super) fn review_deployment(
         &self,
         deployment: &Deployment,
@@ -73,15 +101,6 @@ impl<'a> Command<'a> {
         let before = self.state.projects.get(self.project).unwrap_or(&none);
         let blob = |id: &str| changed.blobs.get(id).or(self.stored_blob(id));
 
-        let lost = LostVariables::of(before, &changed.project, deployment, &blob);
-        if let Some(sentence) = lost.emptied_sentence() {
-            if self.state.options.guards_variables.unwrap_or(self.sender.guards_by_default) {
-                return refuse(sentence);
-            }
-            let switch = "\"portolan secret guard on\" makes \"up\" stop in this case";
-            accepted.warnings.push(format!("{sentence}. {switch}"));
-        }
-        accepted.warnings.extend(lost.defaulted_sentence());
         accepted.warnings.extend(self.too_few_servers(deployment));
         accepted.warnings.extend(self.proxy_warnings(changed));
 
@@ -98,27 +117,18 @@ impl<'a> Command<'a> {
         Ok(())
     }
 
-    /// Returns the warnings about secrets that go back or stay behind. An `up` also notes those that would go back with it.
+    /// Notes the secrets that would go back if an `up` failed, and returns the warnings about those that stay behind.
     pub(super) fn review_secrets(&self, changed: &mut Changed) -> Vec<String> {
+        let Change::Up(deployment) = self.change else { return Vec::new() };
         let Changed { project: after, blobs, .. } = changed;
         let blob = |id: &str| blobs.get(id).or(self.stored_blob(id));
-        let stored = self.secrets_of(self.project);
-        match (self.change, self.state.projects.get(self.project)) {
-            (Change::Rollback(_), Some(before)) => {
-                OlderSecrets::of_rollback(before, after, &stored, &blob).sentences().collect()
-            }
-            (Change::Up(deployment), _) => {
-                note_older_secrets(after, &stored, &blob);
-                // A confined sender learns nothing about other projects.
-                if self.sender.is_confined {
-                    return Vec::new();
-                }
-                left_secret_warnings(self.state, self.project, deployment, &|name| {
-                    self.secrets_of(name)
-                })
-            }
-            _ => Vec::new(),
+        note_older_secrets(after, &self.secrets_of(self.project), &blob);
+
+        // A confined sender learns nothing about other projects.
+        if self.sender.is_confined {
+            return Vec::new();
         }
+        left_secret_warnings(self.state, self.project, deployment, &|name| self.secrets_of(name))
     }
 
     fn secrets_of(&self, project: &str) -> Secrets {

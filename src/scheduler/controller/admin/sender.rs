@@ -1,5 +1,7 @@
 //! Who has sent a command.
 
+use fleet_types::harms::Consent;
+
 /// The caller of a command, as the server's API knows it.
 #[derive(Clone, Debug, Default)]
 pub struct Sender {
@@ -7,6 +9,6 @@ pub struct Sender {
     pub author: String,
     /// Whether the caller's token may deploy only single projects.
     pub is_confined: bool,
-    /// Whether `up` is refused if it would empty a variable, unless an administrator has chosen.
-    pub guards_by_default: bool,
+    /// The harms that the caller has confirmed. `None` for a caller inside the program, whose commands are not checked.
+    pub consent: Option<Consent>,
 }

@@ -5,6 +5,7 @@
 //! | `delivered-data/PROJECT/` | the data of a project that was deployed from another machine |
 //! | `delivered-origins/PROJECT` | the project's folder on this host, in which `up` last ran |
 //! | `delivered-sent/HASH` | the id of the tree that another machine has put at the path with this hash |
+//! | `delivered-sent/HASH.contents` | the contents by which `edits` tells an edit of that path |
 //! | `delivered-brought-home/NAME/file` | a writable file of an earlier release, as it was brought to the home host |
 //!
 //! Nothing here is ever deleted, just as `docker compose down -v` deletes nothing in a project's folder.
@@ -14,9 +15,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use engines::files::{ChangedFile, Place, Scanner, Search, hash};
+use engines::files::{ChangedFile, Place, Search, hash};
 
 use super::copy::{hash_of_file, present, remove_all};
+use super::edits::{note_content, scan};
 use super::store::{read, write};
 
 const SENT: &str = "delivered-sent";
@@ -63,23 +65,28 @@ fn create(folder: &Path) -> io::Result<()> {
 
 /// Remembers what another machine has just put at a path.
 pub(super) fn note_sent(root: &Path, path: &str) -> io::Result<()> {
-    let Some(id) = tree_id(path) else { return Ok(()) };
-    create(&root.join(SENT))?;
-    write(&root.join(SENT).join(hash(path.as_bytes())), &id)
+    let Some(tree) = scan(path) else { return Ok(()) };
+    write_note(&note_path(root, path), &tree.id)?;
+    note_content(root, path, &tree)
+}
+
+/// The file with the id of the tree that was sent to a path.
+pub(super) fn note_path(root: &Path, path: &str) -> PathBuf {
+    root.join(SENT).join(hash(path.as_bytes()))
+}
+
+pub(super) fn write_note(file: &Path, text: &str) -> io::Result<()> {
+    create(file.parent().unwrap_or(file))?;
+    write(file, text)
 }
 
 /// Whether a path has other content than another machine has put there.
 pub(super) fn is_written(root: &Path, path: &str) -> io::Result<bool> {
-    Ok(match read(&root.join(SENT).join(hash(path.as_bytes())))? {
+    Ok(match read(&note_path(root, path))? {
         _ if is_empty(Path::new(path))? => false,
-        Some(sent) => tree_id(path) != Some(sent),
+        Some(sent) => scan(path).is_none_or(|tree| tree.id != sent),
         None => true,
     })
-}
-
-/// `None` if the path has become something that could not have been sent.
-fn tree_id(path: &str) -> Option<String> {
-    Some(Scanner::default().scan(Path::new(path)).ok()??.id.clone())
 }
 
 /// Whether a path is missing, or is a file or a folder without content.

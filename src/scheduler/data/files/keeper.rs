@@ -20,10 +20,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use super::copy::{Writer, hash_of_file, present};
-use super::data;
 use super::originals::Originals;
 use super::receive::receive;
 use super::store::{Store, names};
+use super::{data, edits};
 
 /// The folders with the copies of each container, and with the writable files of earlier releases.
 pub const READ_ONLY: &str = "delivered-read-only";
@@ -207,6 +207,13 @@ impl FileKeeper {
             Request::IsEmpty(path) => json!(data::is_empty(Path::new(path))?),
             Request::NoteSent(path) => json!(data::note_sent(self.root(), path)?),
             Request::IsWritten(path) => json!(data::is_written(self.root(), path)?),
+            Request::Compare { path, content, tree } => {
+                json!(edits::compare(self.root(), path, content, tree)?)
+            }
+            Request::NoteKnown { path, content } => {
+                let _copying = project.copying.lock();
+                json!(edits::note_known(self.root(), path, content)?)
+            }
             Request::Hash(path) => json!(present(hash_of_file(Path::new(path)))?),
             Request::Changed(name) => json!(data::changed(&writable(name)?)?),
             Request::SetAside(name) => json!(data::set_aside(self.root(), &writable(name)?)?),
@@ -270,13 +277,19 @@ impl FileKeeper {
                 }
                 return Ok(store.collect()?);
             }
+            Destination::Edit(path) => {
+                if !edits::apply(self.root(), &path, &tree()?, &store.objects())? {
+                    return Err(written_meanwhile(&path));
+                }
+                return Ok(store.collect()?);
+            }
             Destination::Empty(path) => (path.clone(), data::is_empty(Path::new(&path))?),
             Destination::File { path, hash } => {
                 (path.clone(), hash_of_file(Path::new(&path))? == hash)
             }
         };
         if !may_write {
-            return Err(VolumeError(format!("something has written {path} meanwhile")));
+            return Err(written_meanwhile(&path));
         }
         project.writer(&tree()?, true).write(Path::new(&path))?;
         Ok(store.collect()?)
@@ -292,6 +305,10 @@ impl Project {
     fn writer<'a>(&self, tree: &'a Tree, is_writable: bool) -> Writer<'a> {
         Writer { tree, objects: self.store.objects(), is_writable }
     }
+}
+
+fn written_meanwhile(path: &str) -> VolumeError {
+    VolumeError(format!("something has written {path} meanwhile"))
 }
 
 /// The path of a name that another machine has sent.

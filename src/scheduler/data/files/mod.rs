@@ -20,6 +20,7 @@
 mod copy;
 mod data;
 mod delivery;
+mod edits;
 mod keeper;
 mod label;
 mod objects;

@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use engines::Engines;
 use engines::files::{
-    Arrival, CopyName, Destination, Offer, Place, Remote, Request, Scanner, Search, Source,
-    delivery_key, folder_name,
+    Arrival, CopyName, Destination, Difference, Offer, Place, Remote, Request, Scanner, Search,
+    Source, delivery_key, folder_name,
 };
 use engines::tunnel::Socket;
 use engines::volumes::{self, receive};
@@ -262,4 +262,72 @@ async fn a_laptop_gets_no_new_place_while_the_folder_with_the_data_is_missing() 
     assert!(locate(None, false).await.unwrap_err().to_string().contains("site is missing"));
     fs::rename(fleet.path("away"), fleet.path("site")).unwrap();
     assert_eq!(locate(None, false).await, own);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_edit_of_a_writable_path_arrives_unless_a_container_has_changed_it_too() {
+    let fleet = Fleet::new();
+    let home = fleet.on("h1");
+    let path = fleet.path("on-home").display().to_string();
+    let compare = async || -> Difference {
+        let tree = fleet.offer("site").tree;
+        let request = Request::Compare {
+            path: path.clone(),
+            content: tree.content_id(),
+            tree: tree.id.clone(),
+        };
+        home.ask(request).await.unwrap()
+    };
+    let send_edit =
+        async || home.upload(fleet.offer("site"), Destination::Edit(path.clone())).await;
+
+    fleet.write("site/conf", "the first text");
+    fleet.write("site/kind/inside", "a folder");
+    home.upload(fleet.offer("site"), Destination::Empty(path.clone())).await.unwrap();
+    home.ask::<()>(Request::NoteSent(path.clone())).await.unwrap();
+    assert_eq!(compare().await, Difference::Known);
+
+    // A container that sets a mode changes no content, and keeps that mode.
+    fs::set_permissions(fleet.path("on-home/conf"), fs::Permissions::from_mode(0o600)).unwrap();
+    let mounted = fs::metadata(fleet.path("on-home/conf")).unwrap();
+    fleet.write("site/conf", "second");
+    fs::remove_dir_all(fleet.path("site/kind")).unwrap();
+    symlink("conf", fleet.path("site/kind")).unwrap();
+    fleet.write("site/new/file", "new");
+    let files = vec!["conf".to_owned(), "kind/inside".to_owned()];
+    assert_eq!(compare().await, Difference::Edited { files, count: 2 });
+    send_edit().await.unwrap();
+    assert_eq!(fleet.offer("on-home").tree.content_id(), fleet.offer("site").tree.content_id());
+    let edited = fs::metadata(fleet.path("on-home/conf")).unwrap();
+    assert_eq!((edited.ino(), edited.mode()), (mounted.ino(), mounted.mode()));
+
+    fleet.write("on-home/rows", "of a container");
+    assert_eq!(compare().await, Difference::Known);
+    fleet.write("site/conf", "third");
+    assert_eq!(compare().await, Difference::BothChanged);
+    send_edit().await.unwrap_err();
+    assert_eq!(fs::read_to_string(fleet.path("on-home/conf")).unwrap(), "second");
+
+    let content = fleet.offer("site").tree.content_id();
+    home.ask::<()>(Request::NoteKnown { path: path.clone(), content }).await.unwrap();
+    assert_eq!(compare().await, Difference::Known);
+}
+
+#[test]
+fn a_path_of_an_earlier_release_is_compared_by_the_id_of_its_tree() {
+    let fleet = Fleet::new();
+    let root = fleet.path("h1");
+    let path = fleet.path("on-home").display().to_string();
+    let compare = |text: &str| {
+        fleet.write("local", text);
+        let tree = fleet.offer("local").tree;
+        super::edits::compare(&root, &path, &tree.content_id(), &tree.id).unwrap()
+    };
+    fleet.write("on-home", "sent");
+    assert_eq!(compare("edited"), Difference::Unrelated);
+
+    super::data::write_note(&super::data::note_path(&root, &path), &id(Path::new(&path))).unwrap();
+    assert_eq!(compare("edited"), Difference::Edited { files: vec![String::new()], count: 1 });
+    fleet.write("on-home", "of a container");
+    assert_eq!(compare("sent"), Difference::Unedited);
 }

@@ -12,6 +12,7 @@ use engines::files::{Destination, Place, Request, Search};
 use fleet_types::DataHome;
 use serde::de::DeserializeOwned;
 
+use super::edits::FilledPath;
 use super::work::Files;
 use crate::error::DeployError;
 use crate::images::Notice;
@@ -55,7 +56,10 @@ impl Files<'_> {
         Ok(written)
     }
 
-    async fn ask_home<T: DeserializeOwned>(&self, request: Request) -> Result<T, DeployError> {
+    pub(super) async fn ask_home<T: DeserializeOwned>(
+        &self,
+        request: Request,
+    ) -> Result<T, DeployError> {
         self.on(self.home).ask(request).await.map_err(|why| DeployError::DataUnreachable {
             host: self.home.to_owned(),
             why: why.to_string(),
@@ -86,22 +90,25 @@ impl Files<'_> {
     }
 
     /// Sends each path whose place is elsewhere and still empty, and says where it is. A folder comes before its content.
-    pub(super) async fn fill(
+    /// Returns the writable paths that have content on both machines.
+    pub(super) async fn fill<'p>(
         &self,
         place: &Place,
-        paths: &BTreeMap<String, DataPath>,
+        paths: &'p BTreeMap<String, DataPath>,
         written: &BTreeSet<String>,
-    ) -> Result<()> {
+    ) -> Result<Vec<FilledPath<'p>>> {
+        let mut filled = Vec::new();
         if self.is_on_home && *place == self.own_place() {
-            return Ok(());
+            return Ok(filled);
         }
         let home = self.home;
         let kept = self.standby_paths();
-        for (name, DataPath { source, .. }) in paths {
+        for (name, data @ DataPath { source, .. }) in paths {
             let path = place.path(name).display().to_string();
             // A path of the standby looks empty while it is not mounted, and this machine may have a placeholder or old data.
-            let is_empty = !is_kept(&kept, Path::new(&path))
-                && self.on(home).ask::<bool>(Request::IsEmpty(path.clone())).await?;
+            let has_standby = is_kept(&kept, Path::new(&path));
+            let is_empty =
+                !has_standby && self.on(home).ask::<bool>(Request::IsEmpty(path.clone())).await?;
             let is_here = Path::new(source).try_exists()?;
             if is_here && is_empty {
                 self.send((source, name), home, Destination::Empty(path.clone())).await?.map_err(
@@ -113,18 +120,19 @@ impl Files<'_> {
                 )?;
                 self.ask_home::<()>(Request::NoteSent(path.clone())).await?;
             }
-            let rest =
-                if is_here && !is_empty { ". What this folder has is not sent again" } else { "" };
             let text = if written.contains(name) {
                 format!(
                     "containers have written it, so it lives at {home}:{path}. To send what this folder \
                      has, move that away"
                 )
             } else {
-                format!("containers may write it, so it lives at {home}:{path}{rest}")
+                format!("containers may write it, so it lives at {home}:{path}")
             };
             (self.notify)(Notice::Path { name, text: &text });
+            if is_here && !is_empty && !written.contains(name) {
+                filled.push(FilledPath { name, data, path, has_standby });
+            }
         }
-        Ok(())
+        Ok(filled)
     }
 }

@@ -108,7 +108,7 @@ fn content_id(nodes: &[Node], checkout: &Checkout) -> Result<String> {
 }
 
 /// Scans a path with the hashes that the last command has left in the user's cache. Without them it only takes longer.
-fn scan(path: PathBuf) -> std::result::Result<Offer, UnsentTree> {
+pub(super) fn scan(path: PathBuf) -> std::result::Result<Offer, UnsentTree> {
     let name = hash(path.as_os_str().as_encoded_bytes());
     let cache = context_environment().cache_home.map(|all| all.join("portolan/files").join(name));
     let stored = cache.as_ref().and_then(|cache| fs::read(cache).ok()).unwrap_or_default();

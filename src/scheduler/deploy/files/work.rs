@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use engines::files::{Place, Remote};
 
+use super::edits::Edit;
 use crate::snapshot::{FleetSnapshot, Notify};
 use crate::translate::{Context, Translated, translate};
 
@@ -36,12 +37,12 @@ impl Files<'_> {
         context.kept_home = at_home.map(|(name, _)| name.clone()).collect();
     }
 
-    /// Does the work that the `first` translation has listed, and returns the final one.
+    /// Does the work that the `first` translation has listed, and returns the final one with the edits of writable paths.
     pub(crate) async fn send_all(
         &self,
         mut first: Translated,
         mut context: Context,
-    ) -> Result<Translated> {
+    ) -> Result<(Translated, Vec<Edit>)> {
         context.written = self.written(&first.travelling).await?;
         if !context.written.is_empty() {
             first = translate(self.project, &context)?;
@@ -53,14 +54,19 @@ impl Files<'_> {
             context.place = Some(self.locate(&first.data, context.one_off.is_some()).await?);
         }
         let mut translated = translate(self.project, &context)?;
+        let mut edits = Vec::new();
         if let Some(place) = &context.place {
             let folder = (!translated.data.is_empty()).then(|| place.path("."));
             translated.deployment.data_folder = folder.map(|path| path.display().to_string());
-            self.fill(place, &translated.data, &context.written).await?;
+            let filled = self.fill(place, &translated.data, &context.written).await?;
+            // `--no-recreate` deploys no change of the files.
+            if context.may_replace || context.one_off.is_some() {
+                edits = self.find_edits(filled).await?;
+            }
             // This is the last step, because it stops services.
             self.bring_home((place, &translated.data), context.may_replace).await?;
         }
-        Ok(translated)
+        Ok((translated, edits))
     }
 
     /// The host that gets the trees. Services without data can be deployed while the home host is down.

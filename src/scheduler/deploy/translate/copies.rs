@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use base::go_format::parse_bool;
-use compose::MountType;
 use fleet_types::{Placeholders, SLOT, VolumePattern};
 use serde_json::Value;
 
@@ -15,13 +14,8 @@ use super::draft::{Draft, Result};
 
 const KEY: &str = "x-per-replica";
 const FORMER_KEY: &str = "x-per-copy";
-const NAMES: [&str; 2] = [KEY, FORMER_KEY];
 /// Maximum length of a service's name that leaves room for a number in a host name, in bytes.
 const HOSTNAME_STEM_MAX: usize = 58;
-/// Words in the names of images whose programs damage their files, or don't start, if two processes have them.
-const DATABASES: &str = "cassandra clickhouse cockroach couchdb elasticsearch etcd influxdb kafka keydb mariadb \
-    minio mongo mongodb mssql mysql neo4j opensearch patroni percona pgvector postgis postgres postgresql \
-    rabbitmq redis scylla spilo timescaledb valkey zookeeper";
 
 impl Draft<'_> {
     /// The pattern of a volume, if each copy has its own. `name` is its full name.
@@ -31,16 +25,6 @@ impl Draft<'_> {
         let written = if volume.extensions.contains_key(KEY) { KEY } else { FORMER_KEY };
         let refuse = |why: &str| self.refuse_top(&format!("volumes.{key}.{written}"), why);
         let is_marked = is_marked(volume).map_err(refuse)?;
-        let is_misspelt = |other: &&String| {
-            let plain = other.to_lowercase().replace(['-', '_'], "");
-            !NAMES.contains(&other.as_str())
-                && matches!(plain.as_str(), "xperreplica" | "xperreplicas" | "xpercopy")
-        };
-        if let Some(other) = volume.extensions.keys().find(is_misspelt) {
-            return Err(
-                self.refuse_top(&format!("volumes.{key}.{other}"), "did you mean x-per-replica?")
-            );
-        }
         let pattern = pattern(name, is_marked, &self.project.name, self.name);
         let is_taken = |own: &VolumePattern| {
             self.project.volumes.values().any(|other| own.number(&other.name).is_some())
@@ -81,7 +65,6 @@ impl Draft<'_> {
                 "x-primary and x-store need a later release on all hosts; finish the upgrade first";
             return Err(self.refuse("", why));
         }
-        self.warn_of_shared_data();
         if !self.has_copy_names() {
             return Ok(());
         }
@@ -115,31 +98,6 @@ impl Draft<'_> {
 
     pub(super) fn has_copy_names(&self) -> bool {
         self.record.has_copy_volumes() || self.record.primary.is_some()
-    }
-
-    fn warn_of_shared_data(&mut self) {
-        let record = &self.record;
-        if record.replicas < 2 || record.is_global || record.has_copy_volumes() {
-            return;
-        }
-        let is_shared = |mount: &&compose::Mount| {
-            let volume = self.project.volumes.get(&mount.source);
-            let name = volume.map_or(&mount.source, |volume| &volume.name);
-            matches!(mount.r#type, MountType::Volume | MountType::Bind)
-                && !mount.read_only
-                && !mount.source.is_empty()
-                && !Placeholders::are_in(name)
-        };
-        if (is_database(&self.service.image) || record.primary.is_some())
-            && let Some(mount) = self.service.volumes.iter().find(is_shared)
-        {
-            let what = format!(
-                "its {} replicas share the data in {}, which can destroy a database; a named volume with \
-                 \"x-per-replica: true\" gives each replica its own",
-                record.replicas, mount.target
-            );
-            self.warn("volumes", &what);
-        }
     }
 }
 
@@ -188,11 +146,6 @@ fn pattern(name: &str, is_marked: bool, project: &str, service: &str) -> Option<
     } else {
         is_marked.then(|| VolumePattern::numbered(&name))
     }
-}
-
-fn is_database(image: &str) -> bool {
-    let mut words = image.split(|sign: char| !sign.is_ascii_alphabetic());
-    words.any(|word| DATABASES.split(' ').any(|known| known == word))
 }
 
 fn append(object: &mut serde_json::Map<String, Value>, list: &str, text: String) {

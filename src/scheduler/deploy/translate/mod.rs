@@ -32,6 +32,7 @@ mod secrets;
 mod sender;
 mod shared_volumes;
 mod side_images;
+mod spelling;
 mod standby;
 mod store;
 mod swarm;
@@ -49,4 +50,5 @@ pub use project::{Context, DataPath, TranslateError, Translated, UnsentTree, tra
 pub(crate) use sender::checkout;
 pub(crate) use shared_volumes::relies_on_shared_key;
 pub(crate) use side_images::add_side_images;
+pub(crate) use spelling::misspelt_keys;
 pub(crate) use standby::standby_rule;

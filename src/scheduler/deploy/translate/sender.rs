@@ -1,11 +1,14 @@
 //! What a deployment says of the machine that sends it: the variables that it lacks, and its clone.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 
+use compose::VariableUse;
 use fleet_types::NotedVariables;
 use fleet_types::api::{Checkout, UnsetVariables};
 
 use super::draft::Draft;
+use crate::ownership::folder_of;
 
 /// Describes the clone by its first Compose file, or by its folder. It has no targets yet.
 pub(crate) fn checkout(project: &compose::Project) -> Option<Checkout> {
@@ -17,22 +20,39 @@ pub(crate) fn checkout(project: &compose::Project) -> Option<Checkout> {
 
 impl Draft<'_> {
     pub(super) fn add_variables(&mut self) {
-        let used = self.project.usage.of_service(self.name);
-        self.record.variables =
-            Some(NotedVariables { used: used.filled, from_files: used.from_files });
+        let usage = &self.project.usage;
+        let used = usage.of_service(self.name);
+        let place = folder_of(self.project).place();
+        self.record.variables = Some(self.noted_variables(&used, &place));
 
-        let has_env_file = !self.service.env_file.is_empty();
+        // An empty line of `.env` may come from its template. Only the shell empties a variable on purpose.
+        let blank = &(&used.blank - &used.defaulted) - &usage.shell;
         let mut unset = UnsetVariables {
-            emptied: used.emptied,
+            emptied: &used.emptied | &blank,
             defaulted: used.defaulted,
-            has_env_file,
+            has_env_file: !self.service.env_file.is_empty(),
             lacks_env_file: used.lacks_env_file,
             ..UnsetVariables::default()
         };
         if unset != UnsetVariables::default() {
-            let empty = self.project.environment.iter().filter(|(_, value)| value.is_empty());
-            unset.agreed = empty.map(|(name, _)| name.clone()).collect();
+            let is_empty =
+                |name: &&String| self.project.environment.get(*name).is_some_and(String::is_empty);
+            unset.agreed = usage.shell.iter().filter(is_empty).cloned().collect();
+            unset.place = place;
             self.whole.deployment.unset.insert(self.key.to_owned(), unset);
+        }
+    }
+
+    fn noted_variables(&self, used: &VariableUse, place: &str) -> NotedVariables {
+        let stored: BTreeSet<_> = self.project.stored_secrets.0.keys().cloned().collect();
+        let from_shell = used.filled.intersection(&self.project.usage.shell);
+        NotedVariables {
+            used: used.filled.clone(),
+            from_files: used.from_files.clone(),
+            from_secrets: &(&used.filled & &stored) | &used.stored_lines,
+            own_lines: &(&used.from_files & &stored) - &used.stored_lines,
+            like_default: used.like_default.clone(),
+            from_shell: from_shell.map(|name| (name.clone(), place.to_owned())).collect(),
         }
     }
 

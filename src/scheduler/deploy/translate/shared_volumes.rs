@@ -24,12 +24,6 @@ impl Draft<'_> {
     /// Refuses an `x-shared` that the volume with this key can't have. `name` is its full name.
     pub(super) fn check_shared(&self, key: &str, name: &str) -> Result {
         let Some(volume) = self.project.volumes.get(key) else { return Ok(()) };
-        if let Some(other) = volume.extensions.keys().find(|other| is_misspelt(other)) {
-            return Err(
-                self.refuse_top(&format!("volumes.{key}.{other}"), "did you mean x-shared?")
-            );
-        }
-
         let Some(value) = volume.extensions.get(KEY) else { return Ok(()) };
         // The file doesn't have the driver of an external volume.
         let is_local = ["", "local"].contains(&volume.driver.as_str()) && !volume.external;
@@ -46,15 +40,14 @@ impl Draft<'_> {
         Err(self.refuse_top(&format!("volumes.{key}.{KEY}"), why))
     }
 
-    /// Notes `x-singleton: false` where it has an effect, so that the records of other services don't change.
+    /// Notes `x-singleton: false`, which opts an only replica out of fencing.
     pub(super) fn add_writers(&mut self) {
         if let Some((key, _)) = self.extension(KEY) {
             self.warn(&key, "x-shared has no effect here: it belongs to a volume under the top-level key volumes");
         }
         self.record.allows_several_writers = self.extension("x-singleton").is_some()
             && !self.record.is_singleton
-            && !self.is_one_off()
-            && self.writes_remotely();
+            && !self.is_one_off();
     }
 
     /// Whether the servers will make a singleton of the service. This needs the number of replicas.
@@ -104,9 +97,4 @@ pub(super) fn is_remote(volume: &compose::Volume) -> bool {
 
 fn is_on_file_server(volume: &compose::Volume) -> bool {
     volume.driver_opts.get("type").is_some_and(|kind| REMOTE.contains(&kind.as_str()))
-}
-
-fn is_misspelt(key: &str) -> bool {
-    let plain = key.to_lowercase().replace(['-', '_'], "");
-    key != KEY && matches!(plain.as_str(), "xshared" | "xshare")
 }

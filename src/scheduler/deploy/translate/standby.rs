@@ -1,7 +1,6 @@
 //! The top-level key `x-standby`.
 //!
-//! Other mistyped extensions only cause a warning. This one is an error, because its user would rely on a standby that
-//! doesn't exist. The key concerns the whole project, so only `up` reads it, and the server decides which data it covers.
+//! The key concerns the whole project, so only `up` reads it, and the server decides which data it covers.
 
 use std::time::Duration;
 
@@ -48,12 +47,8 @@ fn resembles_key(key: &str) -> bool {
     matches!(key.to_lowercase().replace(['-', '_'], "").as_str(), "xstandby" | "xstandbys")
 }
 
-/// Refuses the key where it has no effect, and in another spelling.
+/// Refuses the key where it has no effect.
 fn check_places(project: &Project) -> Result {
-    if let Some(key) = project.extensions.keys().find(|key| *key != KEY && resembles_key(key)) {
-        return Err(refuse(project, key, &format!("did you mean {KEY}?")));
-    }
-
     for (name, service) in project.services.iter().chain(&project.disabled_services) {
         let under_deploy = service.deploy.as_ref().map(|deploy| ("deploy.", &deploy.extensions));
         for (prefix, extensions) in [("", &service.extensions)].into_iter().chain(under_deploy) {

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::deploy::{find_extension, text};
 use super::draft::{Draft, Result};
-use super::keys::KEYS;
 
 /// The highest target below a limit, in percent. Above it, no load could show that copies are missing.
 const OF_LIMIT_MAX: u64 = 85;
@@ -36,7 +35,6 @@ impl Draft<'_> {
         if self.is_one_off() {
             return Ok(());
         }
-        self.warn_of_typos();
         for name in self.service.depends_on.keys() {
             let project = self.project;
             let other = project.services.get(name).or_else(|| project.disabled_services.get(name));
@@ -80,37 +78,6 @@ impl Draft<'_> {
                     .refuse("x-rebalance", &format!("x-rebalance can't move it, because {why}")))
             }
             None => Ok(()),
-        }
-    }
-
-    /// Any key may begin with `x-`, so a mistyped one is no error.
-    fn warn_of_typos(&mut self) {
-        let service = self.service;
-        let under_deploy = service.deploy.iter().flat_map(|deploy| deploy.extensions.keys());
-        let ours = || KEYS.iter().map(|(key, _)| *key).filter(|key| key.starts_with("x-"));
-        for key in service
-            .extensions
-            .keys()
-            .chain(under_deploy)
-            .filter(|key| ours().all(|known| known != *key))
-        {
-            let plain = format!(
-                "x-{}",
-                key.to_lowercase().replace(['-', '_'], "").get(1..).unwrap_or_default()
-            );
-            let is_near = |known: &&str| {
-                let same = known
-                    .bytes()
-                    .zip(plain.bytes())
-                    .take_while(|(one, other)| one == other)
-                    .count();
-                let lacks_letter =
-                    known.get(same + 1..).is_some_and(|rest| plain.get(same..) == Some(rest));
-                lacks_letter || same + 1 >= known.len() && plain.len() <= known.len() + 3
-            };
-            if let Some(known) = ours().find(is_near) {
-                self.warn(key, &format!("{key} has no effect; did you mean {known}?"));
-            }
         }
     }
 

@@ -1,7 +1,9 @@
 //! Notes the values that a service gets under the names of the cluster's secrets. See [`fleet_types::deployed_secrets`].
 
+use std::path::Path;
+
 use fleet_types::mask::MASKED_BYTES_MIN;
-use fleet_types::secrets::Secret;
+use fleet_types::secrets::{DEFAULT_FILE, Secret};
 
 use super::draft::Draft;
 
@@ -32,12 +34,18 @@ impl Draft<'_> {
 
     /// Adds the secrets of the service to the deployment. Its files and routes must have been translated.
     pub(super) fn add_used_secrets(&mut self) {
-        let variables = self.record.variables.clone().unwrap_or_default();
-        for name in &variables.from_files {
+        let variables = self.project.usage.of_service(self.name);
+        for name in &variables.stored_lines {
             self.note_stored(name);
         }
-        for name in &variables.used {
+        for name in variables.filled.iter().chain(&variables.blank) {
             self.note_variable(name);
+        }
+        for name in &variables.filled {
+            if self.is_foreign(name) {
+                let foreign = self.whole.deployment.foreign_secrets.entry(self.key.to_owned());
+                foreign.or_default().insert(name.clone());
+            }
         }
 
         let used = self.used_secrets.take();
@@ -47,6 +55,16 @@ impl Draft<'_> {
         if !used.secrets.is_empty() {
             self.whole.deployment.secrets.insert(self.key.to_owned(), used);
         }
+    }
+
+    /// Whether a secret stands for an `env_file` that only other services read.
+    fn is_foreign(&self, name: &str) -> bool {
+        let stored = self.project.stored_secrets.0.get(name);
+        let Some(file) = stored.and_then(|secret| secret.file.as_deref()) else { return false };
+        let path = self.project.working_dir.join(file);
+        file != DEFAULT_FILE
+            && !reads(self.service, &path)
+            && self.others().iter().any(|(_, other)| reads(other, &path))
     }
 
     /// The catalog must have these settings as they are, because Traefik and other clients act on them.
@@ -70,6 +88,10 @@ impl Draft<'_> {
             }
         }
     }
+}
+
+fn reads(service: &compose::Service, env_file: &Path) -> bool {
+    service.env_file.iter().any(|file| Path::new(&file.path) == env_file)
 }
 
 fn is_catalog_label(name: &str) -> bool {

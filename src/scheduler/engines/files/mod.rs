@@ -17,5 +17,6 @@ pub use remote::Remote;
 pub use scan::{ScanError, Scanner};
 pub use tree::{Hasher, Kind, Node, Page, Tree, delivery_key, folder_name, hash, is_hash};
 pub use wire::{
-    Arrival, ChangedFile, Channel, CopyName, Destination, Place, Reply, Request, Search, Source,
+    Arrival, ChangedFile, Channel, CopyName, Destination, Difference, Place, Reply, Request,
+    Search, Source,
 };

@@ -130,6 +130,15 @@ impl Tree {
         Ok(Self { id: Self::id_of(pages.iter().map(|page| &page.hash)), nodes, pages })
     }
 
+    /// A hash of the names and the contents. Unlike the id, it is the same with other owners and modes.
+    pub fn content_id(&self) -> String {
+        let mut hasher = Hasher::default();
+        for Node { path, kind, .. } in &self.nodes {
+            hasher.add(&serde_json::to_vec(&(path, kind)).unwrap_or_default());
+        }
+        hasher.finish()
+    }
+
     /// The id of the tree whose pages have these hashes.
     pub fn id_of<'a>(pages: impl Iterator<Item = &'a String>) -> String {
         hash(pages.map(String::as_str).collect::<String>().as_bytes())

@@ -60,6 +60,43 @@ pub enum Request {
     Changed(String),
     /// Sets this folder of writable deliveries aside, because its file is on the home host by now.
     SetAside(String),
+    /// The answer is the [`Difference`] between a writable path and that of the user's machine. The host stores nothing.
+    Compare {
+        /// The path on the host.
+        path: String,
+        /// The [content](super::Tree::content_id) on the user's machine.
+        content: String,
+        /// The id of the tree there.
+        tree: String,
+    },
+    /// The host remembers that this content of the user's machine is no edit of the path.
+    NoteKnown {
+        /// The path on the host.
+        path: String,
+        /// The [content](super::Tree::content_id).
+        content: String,
+    },
+}
+
+/// How a writable path on the user's machine relates to the one on the home host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Difference {
+    /// The host has got this content, or knows that it is no edit.
+    Known,
+    /// It is no edit, but the host has not noted that yet.
+    Unedited,
+    /// Only the user has changed it.
+    Edited {
+        /// The first files and links that the host has.
+        files: Vec<String>,
+        /// The number of all of them.
+        count: usize,
+    },
+    /// The user has changed it, and so has something on the host.
+    BothChanged,
+    /// They differ, and the host doesn't know who has changed what.
+    Unrelated,
 }
 
 /// What a host sends.
@@ -89,6 +126,8 @@ pub enum Destination {
     },
     /// It writes it to a path that is missing or empty.
     Empty(String),
+    /// It writes it to a path that still has what was sent last.
+    Edit(String),
     /// It overwrites a file.
     File {
         /// The file.

@@ -2,19 +2,27 @@
 //!
 //! A tag belongs to an Engine, where other projects and other work move it. So this record says which bytes a service
 //! has, and which ones a build or a pull has ordered for it. It outlasts `down`, and no rollback takes it back.
+//!
+//! For the same reason it has what the next `up` is compared with: the project's origin, and what its removed services have had.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use record::Raw;
 use serde::{Deserialize, Serialize};
 
 use super::kept::name_hash;
 use crate::api::{Change, Deployment};
-use crate::records::{Image, Project};
+use crate::origin::Origin;
+use crate::records::{Image, Project, Service};
 
 /// Maximum number of Engines whose tags are remembered for a service.
 const ENGINES_MAX: usize = 24;
 /// Maximum number of remembered services that the project doesn't have at the moment.
 const ABSENT_MAX: usize = 2000;
+/// Maximum number of removed services whose variables and keys are remembered.
+const REMOVED_MAX: usize = 200;
+/// Maximum size of an origin, in bytes.
+const ORIGIN_BYTES_MAX: usize = 256 << 10;
 
 /// The images of one project.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +35,12 @@ pub struct ImageMemory {
     pub ordered: BTreeMap<String, Image>,
     /// Who has given each of these orders.
     pub askers: BTreeMap<String, Asker>,
+    /// Where the files of the last `up` have come from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+    /// The services that have left the project, with only what they could lose when they return.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed: BTreeMap<String, Service>,
 }
 
 /// Who has built or pulled an image.
@@ -112,7 +126,48 @@ impl ImageMemory {
         if let Change::Up(deployment) = change {
             self.follow_deployment(deployment, after);
         }
+        self.follow_origin(before, change);
+        self.follow_removals(before, after);
         self.bound(after);
+    }
+
+    fn follow_origin(&mut self, before: Option<&Project>, change: &Change) {
+        if let Change::Up(deployment) = change
+            && let Some(origin) = &deployment.origin
+            && Raw::of(origin).0.len() <= ORIGIN_BYTES_MAX
+        {
+            self.origin = Some(origin.clone());
+        } else if self.origin.is_none() && matches!(change, Change::Down { .. }) {
+            self.origin = before.and_then(Origin::of_record);
+        }
+    }
+
+    fn follow_removals(&mut self, before: Option<&Project>, after: &Project) {
+        let stays = |name: &String| !after.is_ending && after.services.contains_key(name);
+        self.removed.retain(|name, _| !stays(name));
+        for (name, service) in before.iter().flat_map(|project| &project.services) {
+            if stays(name) || service.one_off_of.is_some() {
+                continue;
+            }
+
+            let mut kept = Service::default();
+            kept.variables.clone_from(&service.variables);
+            kept.routes.clone_from(&service.routes);
+            kept.upkeep.backup.clone_from(&service.upkeep.backup);
+            kept.placement.volumes.clone_from(&service.placement.volumes);
+            kept.is_singleton = service.is_declared_singleton();
+            self.removed.insert(name.clone(), kept);
+        }
+
+        // After `down -v` there is no data to protect, but an empty or default password would still do harm.
+        if after.is_ending && after.deletes_volumes {
+            for service in self.removed.values_mut() {
+                *service = Service { variables: service.variables.take(), ..Service::default() };
+            }
+        }
+        while self.removed.len() > REMOVED_MAX {
+            self.removed.pop_last();
+        }
     }
 
     fn note_bytes(&mut self, service: &str, image: &Image, now: u64) {

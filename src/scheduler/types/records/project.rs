@@ -320,6 +320,18 @@ pub struct NotedVariables {
     /// Those that its `env_file` has given it.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub from_files: BTreeSet<String>,
+    /// Those of both kinds that have come from stored secrets.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub from_secrets: BTreeSet<String>,
+    /// The lines of its `env_file` that have kept their value beside a stored secret with their name.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub own_lines: BTreeSet<String>,
+    /// Those whose value was the file's default anyway.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub like_default: BTreeSet<String>,
+    /// Those that the sender's shell has set, each with the sender's [place](crate::origin::Origin::place).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub from_shell: BTreeMap<String, String>,
 }
 
 /// What a command asks of the containers of a service.

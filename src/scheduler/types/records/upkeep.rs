@@ -102,8 +102,8 @@ pub struct Healing {
 pub struct Options {
     /// Whether copies move to even the hosts out.
     pub rebalances: bool,
-    /// Whether `up` is refused if it would empty a variable. `None` in a command leaves this as it is. In the record it
-    /// means that nobody has chosen: a new cluster refuses, and an upgraded one warns.
+    /// Whether `up` is refused if a variable would lose its value. `None` in a command leaves this as it is. In the record
+    /// it means that nobody has chosen, and `up` is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guards_variables: Option<bool>,
 }

@@ -68,8 +68,6 @@ fn what_cant_be_honoured_is_refused() {
             "same device",
         ),
         ("volumes: ['data:/d'], deploy: {mode: global}", MARKED, "global"),
-        (MOUNT, "volumes: {data: {x-percopy: true}}", "did you mean x-per-replica?"),
-        (MOUNT, "volumes: {data: {x-per_replica: true}}", "did you mean x-per-replica?"),
         (MOUNT, "volumes: {data: {x-per-copy: often}}", "true or false"),
         (MOUNT, "volumes: {data: {x-per-replica: true, x-per-copy: often}}", "true or false"),
         (MOUNT, "volumes: {data: {x-per-replica: true, x-per-copy: false}}", "different values"),
@@ -95,19 +93,4 @@ fn a_fleet_with_an_earlier_release_gets_no_new_field() {
         Folder::new().translate(MOUNT, "volumes: {data: {name: 'd{{.Task.Slot}}'}}", &old);
     let service = &for_swarm.unwrap().deployment.services["a"].service;
     assert!(service.placement.stays.is_some() && !service.is_replicating());
-}
-
-#[test]
-fn databases_that_share_a_volume_get_a_warning() {
-    for (image, volume, count) in
-        [("postgres:17", "", 1), ("postgres:17", "x-per-replica: true", 0), ("nginx", "", 0)]
-    {
-        let rest = format!("  b: {{image: '{image}', {MOUNT}}}\nvolumes: {{data: {{{volume}}}}}");
-        let warnings = Folder::new().translate("", &rest, &at_home()).unwrap().warnings;
-        assert_eq!(
-            warnings.iter().filter(|text| text.contains("x-per-replica")).count(),
-            count,
-            "{rest}"
-        );
-    }
 }

@@ -103,8 +103,6 @@ fn what_has_no_effect_or_a_cure_gives_one_warning() {
             "",
             "update_config and rollback_config have no effect",
         ),
-        ("x-crom: '@daily'", "", "did you mean x-cron?"),
-        ("deploy: {x-Auto-Scaling: {max: 3}}", "", "did you mean x-autoscale?"),
         ("x-healthcheck: {}, x-own: 1", "", ""),
         ("labels: [caddy=x]", "", "only on its own host"),
         ("", collector, "only the containers of its own host"),

@@ -26,8 +26,6 @@ fn a_wrong_key_is_refused() {
         ("x-shared: true", "a local volume is on one host"),
         ("driver: local, x-shared: true", "a local volume is on one host"),
         ("driver: nas, x-shared: all", "true or false"),
-        ("driver: nas, x-Shared: true", "did you mean x-shared?"),
-        ("driver: nas, x-share: true", "did you mean x-shared?"),
         ("driver: nas, x-shared: true, x-per-replica: true", "can't be combined"),
     ] {
         let rest = format!("volumes: {{data: {{{volume}}}}}");
@@ -37,28 +35,16 @@ fn a_wrong_key_is_refused() {
 }
 
 #[test]
-fn the_opt_out_is_stored_only_where_it_has_an_effect() {
+fn only_the_opt_out_is_stored() {
     for (keys, rest, is_stored) in [
         ("volumes: ['data:/d'], x-singleton: false", SHARED, true),
         ("volumes: ['data:/d'], x-singleton: true", SHARED, false),
         ("volumes: ['data:/d']", SHARED, false),
-        ("volumes: ['data:/d:ro'], x-singleton: false", SHARED, false),
-        ("volumes: ['data:/d'], x-singleton: false", "volumes: {data: {}}", false),
+        ("x-singleton: false", "", true),
     ] {
         let translated = Folder::new().translate(keys, rest, &at_home()).unwrap();
         let record = serde_json::to_string(&translated.deployment.services["a"].service).unwrap();
         assert_eq!(record.contains("allows_several_writers"), is_stored, "{keys}, {rest}");
-    }
-}
-
-#[test]
-fn a_writer_by_volumes_from_can_opt_out() {
-    let rest = format!("  b: {{image: box, {MOUNT}}}\n{SHARED}");
-    for (source, is_stored) in [("b", true), ("b:rw", true), ("b:ro", false)] {
-        let keys = format!("volumes_from: ['{source}'], x-singleton: false");
-        let translated = Folder::new().translate(&keys, &rest, &at_home()).unwrap();
-        let service = &translated.deployment.services["a"].service;
-        assert_eq!(service.allows_several_writers, is_stored, "{source}");
     }
 }
 

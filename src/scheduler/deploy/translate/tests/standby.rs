@@ -62,8 +62,6 @@ fn a_mistake_is_refused_with_its_line() {
         ("", "x-standby: {max_loss: 5s, every: 2s}", 4, "at most 1.5s"),
         ("", "x-standby: {constraints: node.id == 1}", 4, "write a list"),
         ("", "x-standby: {constraints: [zone == a]}", 4, "can't evaluate"),
-        ("", "x-stand-by: true", 4, "did you mean x-standby?"),
-        ("", "x-Standby: true", 4, "did you mean x-standby?"),
         ("x-standby: true", "", 3, "top level"),
         ("deploy: {x-standby: true}", "", 3, "top level"),
         ("volumes: ['db:/v']", "volumes: {db: {x-standby: true}}", 4, "top level"),
