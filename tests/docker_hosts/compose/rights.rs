@@ -83,7 +83,7 @@ fn errors_reach_only_the_administrator(leaky: &Project<'_>) {
     let open = host
         .run("portolan status -http-addr=127.0.0.1:8500 || true; curl -s 127.0.0.1:8500/metrics");
     leaky.fails("compose down", &["pre_stop exited", "Nothing was removed"]);
-    leaky.shell("compose down; portolan alert rm main");
+    leaky.shell("compose kill checked; compose down; portolan alert rm main");
     let monitor = leaky.wait_for("grep -q 'a hook has failed' monitor && cat monitor", seconds(30));
     for text in [sent(), host.agent_log(), monitor.stdout, open.stdout] {
         assert_eq!(text.lines().find(|line| line.contains(PASSWORD)), None);
