@@ -454,7 +454,7 @@ mod tests {
                 (format!("-config-dir={}", dir.path().display()), dir.path().join("it's here"));
             let text = format!("data_dir = \"{}/\"\nnode_name = \"n\"", data.display());
             std::fs::write(dir.path().join("a.hcl"), text).unwrap();
-            let create = ["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1"];
+            let create = ["cluster", "create", &folder, "-no-start", "-bind=127.0.0.1", PLAIN];
             assert_eq!(COMMANDS.run_alone(&create).0, 0);
             if has_data {
                 std::fs::create_dir_all(data.join("raft")).unwrap();
