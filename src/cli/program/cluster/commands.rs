@@ -374,7 +374,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let folder = format!("-config-dir={}", dir.path().display());
         std::fs::write(dir.path().join("a.hcl"), "data_dir = \"/x\"\nnode_name = \"n\"").unwrap();
-        let flags = [folder.as_str(), "-no-start", "-bind=127.0.0.1", PLAIN];
+        let flags = [folder.as_str(), "-no-start", "-bind=127.0.0.1"];
         let create =
             ["cluster", "create", flags[0], flags[1], flags[2], "-datacenter=north", PLAIN];
         let (code, first) = COMMANDS.run_alone(&create);
