@@ -185,7 +185,7 @@ impl Down {
         let ending = carry_out(request, invocation, fleet, console).await?;
         if ending.is_some_and(|ending| ending.has_failed_hook || ending.code == INTERRUPTED) {
             bail!(
-                "Nothing was removed. The containers are stopped, and another \"down\" removes them"
+                "Nothing was removed. Repeat \"down\" when the pre_stop works, or end its container with \"compose kill\" first"
             );
         }
         Ok(())

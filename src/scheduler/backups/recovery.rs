@@ -240,6 +240,7 @@ impl<'a> Recovery<'a> {
             }
             let record: &mut VolumeHost = state.volumes.entry(volume).or_default();
             (record.host, record.id) = (to.name.clone(), to.id.clone());
+            record.stamp = None;
         }
         for (name, number) in self.copies() {
             start_from_copy(state, &name, number);

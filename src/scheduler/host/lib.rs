@@ -19,7 +19,8 @@
 //! # Invariants
 //!
 //! - **An assignment that is carried out twice starts nothing twice.**
-//! - **Without the store, containers are left alone**, except for singletons.
+//! - **Without the store, containers are left alone**, except for singletons and for only replicas without a port.
+//! - **No container starts on empty or older data**, or beside a foreign container that writes to its volume.
 
 mod agent;
 mod candidates;
@@ -37,5 +38,8 @@ pub use docker::{Docker, DockerOptions, StorePorts, StoreUser, connect_to_port};
 pub use host_data::files::FileKeeper;
 pub use host_data::saved_logs::LogKeeper;
 pub use host_data::volumes;
-pub use runtime::{Container, Containers, Creation, Inventory, Runtime, RuntimeError};
+pub use runtime::{
+    Container, Containers, Creation, FoundVolume, Inventory, ReplacedContainer, Runtime,
+    RuntimeError, Volumes,
+};
 pub use standby::Standbys;

@@ -34,6 +34,9 @@ pub enum RuntimeError {
     /// The container has stopped, but its `pre_stop` has failed.
     #[error("{0}")]
     PreStop(String),
+    /// The container runs on, because its `pre_stop` has failed.
+    #[error("{0}")]
+    NotStopped(String),
     /// Anything else. The text is for the user.
     #[error("{0}")]
     Failed(String),
@@ -44,6 +47,7 @@ pub type Inventory = Host;
 
 /// A container that the scheduler has created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Container {
     /// Its project.
     pub project: String,
@@ -57,6 +61,8 @@ pub struct Container {
     pub is_singleton: bool,
     /// Whether a reboot or the end of the engine has stopped it, or has kept it from starting again.
     pub was_interrupted: bool,
+    /// Whether the engine doesn't answer for it. All else is then what was last known, and may lack the effects of calls.
+    pub is_unknown: bool,
     /// Its state. `order`, `rollout_status`, `error` and `lacks_image` are not set.
     pub report: Report,
 }
@@ -71,6 +77,30 @@ pub(crate) fn by_project(containers: impl IntoIterator<Item = Container>) -> Con
         all.entry(container.project.clone()).or_default().push(container);
     }
     all.into_iter().map(|(project, list)| (project.into(), list.into())).collect()
+}
+
+/// All volumes of an engine by their names, also the anonymous ones.
+pub type Volumes = BTreeMap<String, FoundVolume>;
+
+/// A volume that an engine has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FoundVolume {
+    /// Its [stamp](fleet_types::volumes::STAMP_FILE), which is 0 before the first one. `None` if it can have none, because
+    /// its data is in no folder that the agent can read.
+    pub stamp: Option<u64>,
+    /// The running containers of other programs that may write to it, by name. Each has its Compose project.
+    pub foreign_writers: BTreeMap<String, Option<String>>,
+}
+
+/// A container that was replaced while its host was away. It is stopped, and is not among [`Runtime::containers`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplacedContainer {
+    /// Its id.
+    pub id: String,
+    /// Its project.
+    pub project: String,
+    /// When it was put aside, in seconds since 1970.
+    pub since: u64,
 }
 
 /// A container to create.
@@ -105,12 +135,11 @@ pub struct Creation<'a> {
 }
 
 impl Creation<'_> {
-    /// Fails if an empty volume must not take the place of this one, which the host lacks.
+    /// Fails if an empty volume must not take the place of this one, which the host lacks. The gate has found it, but a prune
+    /// may have come since.
     pub(crate) fn allow_new_volume(&self, name: &str) -> Result<(), RuntimeError> {
         if self.needed_volumes.contains(name) {
-            return Err(RuntimeError::Failed(format!(
-                "its volume {name} is gone, and it starts empty only when another replica is the primary"
-            )));
+            return Err(RuntimeError::Failed(format!("its volume {name} is gone")));
         }
         Ok(())
     }
@@ -121,6 +150,21 @@ impl Creation<'_> {
 pub trait Runtime: Send + Sync + 'static {
     /// Describes the host.
     fn inventory(&self) -> impl Future<Output = Result<Inventory, RuntimeError>> + Send;
+
+    /// The volumes that the last call of [`Self::inventory`] has found.
+    fn volumes(&self) -> Arc<Volumes>;
+
+    /// Gives volumes a new stamp. It is on the disk before [`Self::volumes`] has it.
+    fn stamp(
+        &self,
+        volumes: BTreeSet<String>,
+        stamp: u64,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Whether a restore has left anonymous volumes for the next container of a replica.
+    fn has_restored_volumes(&self, _project: &str, _service: &str, _number: u32) -> bool {
+        false
+    }
 
     /// All containers of the scheduler. They include the effects of all calls that have returned. This
     /// is cheap if little has changed since the last call.
@@ -237,8 +281,18 @@ pub trait Runtime: Send + Sync + 'static {
         timeout: Option<u32>,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// The same, but `pre_stop` gets only one grace period, so that the container ends within
-    /// [`fleet_types::Spec::stop_seconds`]. With `has_begun`, another call is stopping it, and runs that hook.
+    /// The same, but a `pre_stop` that fails leaves the container running.
+    fn stop_unless_hook_fails(
+        &self,
+        id: &str,
+        timeout: Option<u32>,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send {
+        self.stop(id, timeout)
+    }
+
+    /// As [`Self::stop`], but `pre_stop` gets only one grace period, so that the container ends within
+    /// [`fleet_types::Spec::stop_seconds`]. With `has_begun`, another call is stopping it, and runs that hook. Afterwards the
+    /// container [was interrupted](Container::was_interrupted).
     fn stop_in_time(
         &self,
         id: &str,
@@ -255,13 +309,19 @@ pub trait Runtime: Send + Sync + 'static {
         with_volumes: bool,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// Removes a stopped container that no assignment has. Content of its anonymous volumes becomes a volume that was
+    /// The containers that [`Self::remove_stray`] has put aside. [`Self::remove`] takes their ids.
+    fn replaced_containers(&self) -> Vec<ReplacedContainer> {
+        Vec::new()
+    }
+
+    /// Takes a stopped container that no assignment has out of [`Self::containers`]. One without data in volumes is only put
+    /// aside. Of any other, the content of its anonymous volumes becomes a volume that was
     /// [left behind](fleet_types::volumes::left_behind_name).
     fn remove_stray(&self, id: &str) -> impl Future<Output = Result<(), RuntimeError>> + Send {
         self.remove(id, false)
     }
 
-    /// Removes a stopped container, and keeps the volumes of its luggage safe until [`Self::create`] gets that.
+    /// Removes a stopped container, and keeps its named volumes and those of its luggage safe from prunes.
     fn remove_for_move(
         &self,
         id: &str,

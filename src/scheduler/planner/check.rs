@@ -155,7 +155,9 @@ impl Checker<'_> {
                 || report.is_some_and(|report| report.keeps_data.is_some()));
         let is_given_up = match (service.placement.stays_for, standing) {
             (Some(OwnData::Named), Standing::Removed) => service.recreated > old.basis.revision,
-            (_, Standing::Removed) => true,
+            (_, Standing::Removed) => {
+                old.needed_anonymous.is_empty() || service.recreated > old.basis.revision
+            }
             (Some(OwnData::Anonymous), _) => state.discards_anonymous(host),
             _ => false,
         };

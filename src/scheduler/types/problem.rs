@@ -46,6 +46,8 @@ pub enum Problem {
     PluginHostDown { project: String, container: String, host: String, volume: String },
     /// A host could start a container, and doesn't.
     HeldBack { project: String, container: String, host: String, hold: Hold },
+    /// A service has had no running container for long, and no other problem says why.
+    ServiceDown { project: String, service: String, minutes: u64, hold: Option<Hold> },
     /// A user has paused a container.
     Paused { project: String, container: String, host: String },
     /// A read-only path was replaced under the mount of a container.
@@ -187,6 +189,7 @@ impl Problem {
             | Self::EngineDown { project, .. }
             | Self::PluginHostDown { project, .. }
             | Self::HeldBack { project, .. }
+            | Self::ServiceDown { project, .. }
             | Self::Paused { project, .. }
             | Self::PathReplaced { project, .. }
             | Self::NotListening { project, .. }
@@ -299,6 +302,16 @@ impl fmt::Display for Problem {
             ),
             Self::HeldBack { container, host, hold, .. } => {
                 write!(f, "{container} on {host} {hold}")
+            }
+            Self::ServiceDown { project, service, minutes, hold } => {
+                write!(f, "{service} of {project} has been down for {minutes} minutes")?;
+                match hold {
+                    Some(hold) => write!(f, ": it {hold}"),
+                    None => write!(
+                        f,
+                        "; \"portolan compose -p {project} ps -a\" says what it waits for"
+                    ),
+                }
             }
             Self::Paused { container, host, .. } => {
                 write!(

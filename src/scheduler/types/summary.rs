@@ -94,6 +94,7 @@ impl Summary {
         for (project, progress) in &state.progress {
             summary.unplaced += progress.unplaced_count;
             problems.extend(of_planner(project, progress).take(PROBLEMS_MAX));
+            problems.extend(crate::copy_problems::services_down(state, project));
         }
         for transfer in state.transfers.open().filter(|transfer| transfer.holds()) {
             problems.push(Problem::VolumesHeld { volumes: transfer.names(), kind: transfer.kind });

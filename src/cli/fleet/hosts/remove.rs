@@ -286,10 +286,18 @@ fn explain_project(
             ))?;
         }
         if !waits && let Some(why) = own_data(container, is_unwatched) {
-            let text = format!(
-                "{} starts elsewhere without its data on that host: it {why}.",
-                container.name
-            );
+            let ContainerView { name, instance, .. } = container;
+            let waits = !instance.needed_anonymous.is_empty() || instance.has_luggage();
+            has_data |= waits;
+            let text = if waits {
+                format!(
+                    "{name} has data on that host: it {why}. It waits until \"portolan compose up -d --force-recreate {}\" \
+                     starts it elsewhere without that data.",
+                    instance.service
+                )
+            } else {
+                format!("{name} starts elsewhere without its data on that host: it {why}.")
+            };
             console.print(printable(&text).collect::<String>())?;
         }
     }

@@ -45,9 +45,10 @@ pub(crate) struct Rm {
     pub(super) args: Vec<String>,
 }
 
-/// Gives up the volume of a lost host.
+/// Gives up the data of a lost volume.
 ///
-/// The host must be gone for good. The services that use the volume start with an empty one.
+/// Use it when a service waits for a volume whose host is gone for good, or that its host no longer has. The service then starts with an
+/// empty volume. If the host has the volume with older data, the service starts with that data.
 ///
 /// If you have a backup, use "volume restore --host HOST --replace" instead.
 #[derive(Debug, clap::Args)]
@@ -85,6 +86,7 @@ fn users(volume: &VolumeView) -> String {
 
 fn state(volume: &VolumeView) -> String {
     let role = match volume.role {
+        _ if volume.is_lost => "lost",
         Role::Current if volume.is_newest => "current; newest",
         Role::Current if volume.is_empty => "current; not filled yet",
         Role::Current if volume.is_behind => "current; behind",
@@ -166,6 +168,10 @@ impl Rm {
             Err(DockerResponseServerError { message, .. }) => bail!("{}", shown(&message)),
             removed => removed?,
         }
+        if role == Role::Current {
+            // Otherwise the next user of this name would wait for the data.
+            client.change(&VolumeChange::Forget(name.to_owned())).await?;
+        }
         console.print(format_args!("Deleted {name} on {}.", shown(&host)))
     }
 }
@@ -173,6 +179,12 @@ impl Rm {
 impl Forget {
     pub(super) async fn run(&self, name: &str, console: &mut Console<'_>) -> Result<()> {
         let client = Client::open(&self.target)?;
+        let mut lost = client.volumes().await?;
+        lost.retain(|volume| volume.name == name && volume.is_lost);
+        if !lost.is_empty() {
+            return self.give_up(&client, name, &lost, console).await;
+        }
+
         let volume = client.find(name, None).await?;
         let host = shown(&volume.host);
         if !volume.is_host_up {
@@ -191,5 +203,26 @@ impl Forget {
         }
         client.change(&VolumeChange::Forget(name.to_owned())).await?;
         console.print(format_args!("Forgot {name} on {host}."))
+    }
+
+    /// Gives up the data that hosts which are up no longer have.
+    async fn give_up(
+        &self,
+        client: &Client,
+        name: &str,
+        lost: &[VolumeView],
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        for volume in lost {
+            let (users, host) = (shown(&users(volume)), shown(&volume.host));
+            console.print_error(format_args!(
+                "{users} will start with what {host} has of {name}: an EMPTY volume, or older data."
+            ))?;
+        }
+        if !self.yes {
+            confirm("Forget the data?", console)?;
+        }
+        client.change(&VolumeChange::Forget(name.to_owned())).await?;
+        console.print(format_args!("Forgot the data of {name}."))
     }
 }

@@ -247,13 +247,13 @@ impl<'a> Term<'a> {
 
     /// Plans what has changed, and writes it. Returns whether there was something to write.
     async fn round(&mut self) -> Result<bool, End> {
-        self.addresses.keep(&self.mirror, &self.leadership.guard()).await?;
-        let began = time::now();
         let servers = (self.leader.admin.servers)();
         if servers != self.mirror.state.servers {
             self.mirror.state.servers = servers;
             self.mirror.touch_all();
         }
+        self.addresses.keep(&self.mirror, &self.leadership.guard()).await?;
+        let began = time::now();
         self.mirror.read_clock();
         self.mirror.state.dead_host = (self.leader.dead_host)();
         self.timers.look(&mut self.mirror);

@@ -103,6 +103,7 @@ impl Draft<'_> {
             on_failure,
             failures_a_million: (max_failure_ratio * 1e6).round() as u32,
             stops_first: order == "stop-first",
+            starts_first: order == "start-first",
         };
         let has_ports = !self.record.placement.ports.is_empty();
         let only_writer = self.is_implied_singleton().then_some(ONLY_WRITER);

@@ -28,7 +28,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const UNANSWERED: &str = "unanswered";
 
 /// A store whose only record is a template. Without one, it never answers.
-struct Store(Option<Template>);
+pub(super) struct Store(pub Option<Template>);
 
 impl Backend for Store {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, Unavailable>> {

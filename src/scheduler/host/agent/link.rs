@@ -136,6 +136,7 @@ impl HostAgent {
             never = Box::pin(self.post_samples(&*runtime, &standby, desired.subscribe())) => match never {},
             never = Box::pin(self.sweep_images(&*runtime, desired.subscribe())) => match never {},
             never = Box::pin(self.remove_former_containers(&*runtime, observed.subscribe())) => match never {},
+            never = Box::pin(self.remove_replaced_containers(&*runtime)) => match never {},
             never = Box::pin(runtime.check_roles()) => match never {},
             never = Box::pin(runtime.keep_left_behind()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},

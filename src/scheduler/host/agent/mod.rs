@@ -12,10 +12,15 @@
 //! `projects` says which projects have to be compared, and `removed` which containers a user has removed for good.
 //! `route_ports` looks whether routes find their ports open, `sampling` measures what the host uses, and `sweeping` removes old images.
 //! `handover` makes a primary give up its role, and `former` removes what an earlier agent of this host has left.
+//! `data_gate` keeps containers from starting on empty or older data, and `replaced` removes those that a failover has left here.
 //!
-//! Without the store, the containers are left alone. Only a singleton is stopped then.
+//! Without the store, the containers are left alone. Only singletons and [fenced](fleet_types::Instance::is_fenced) replicas are
+//! stopped then.
 
+mod data_gate;
 mod former;
+#[cfg(test)]
+mod gate_tests;
 mod handover;
 #[cfg(test)]
 mod hold_tests;
@@ -26,6 +31,7 @@ mod link;
 mod projects;
 mod reconcile;
 mod removed;
+mod replaced;
 mod rollout_check;
 mod route_ports;
 mod sampling;

@@ -3,7 +3,7 @@
 //! A project is *at rest* if its last comparison has left nothing to do or to watch. It keeps its status until its
 //! assignment or its containers change, or its time comes. The reconciler also compares all projects at intervals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet_types::Status;
@@ -17,6 +17,8 @@ use crate::runtime::{Container, Containers};
 #[derive(Default)]
 pub(super) struct Project {
     pub containers: Arc<[Container]>,
+    /// The names of its [fenced](fleet_types::Instance::is_fenced) instances. They outlast the lease.
+    fenced: BTreeSet<String>,
     has_singletons: bool,
     pub is_at_rest: bool,
     /// When it has to be compared although nothing has changed.
@@ -27,10 +29,12 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// Its singletons that are alive.
+    /// Its containers that are alive, and that must not run without a lease.
     pub(super) fn singletons(&self) -> impl Iterator<Item = &Container> {
-        let all = self.containers.iter();
-        all.filter(|container| container.is_singleton && container.report.phase.is_alive())
+        self.containers.iter().filter(|Container { instance, is_singleton, report, .. }| {
+            let is_worker = self.fenced.contains(instance) && !report.listens();
+            (*is_singleton || is_worker) && report.phase.is_alive()
+        })
     }
 
     fn set_containers(&mut self, containers: &Arc<[Container]>) {
@@ -83,7 +87,12 @@ impl Projects {
         }
         let old = std::mem::replace(&mut self.assignments, Arc::clone(new));
         for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
-            self.get(name).is_at_rest = false;
+            let instances = new.get(name).into_iter().flatten().flat_map(|own| &own.instances);
+            let fenced = instances.filter(|(_, instance)| instance.is_fenced);
+            let project = self.get(name);
+            project.fenced = fenced.map(|(name, _)| name.clone()).collect();
+            project.has_singletons = project.singletons().count() > 0;
+            project.is_at_rest = false;
         }
     }
 

@@ -1,6 +1,7 @@
 //! Compares the containers with the assignments, starts the next steps, and makes the reports.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wa
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::data_gate::DataGate;
 use super::handover::Handovers;
 use super::holds::Holds;
 use super::images::{Readiness, Templates};
@@ -44,6 +46,7 @@ pub(super) struct Reconciler<R> {
     last_lines: LastLines,
     /// `None` if this host takes no part in `x-standby`.
     gates: Option<watch::Receiver<Gates>>,
+    data_gate: DataGate<R>,
     holds: Holds,
     /// When all projects are compared next.
     compare_all_at: Instant,
@@ -57,6 +60,7 @@ impl<R: Runtime> Reconciler<R> {
         let (templates, work) =
             (Templates::new(Arc::clone(&runtime), client), Work::new(Arc::clone(&runtime)));
         Self {
+            data_gate: DataGate::new(Arc::clone(&runtime)),
             runtime,
             templates,
             work,
@@ -160,6 +164,10 @@ impl<R: Runtime> Reconciler<R> {
         let now = time::now();
         if self.compare_all_at <= now {
             self.compare_all_at = now + PAUSE_MAX;
+            self.data_gate.tidy(containers);
+            projects.outdate_all();
+        }
+        if self.data_gate.follow_volumes() {
             projects.outdate_all();
         }
         self.wake_at = self.compare_all_at;
@@ -177,6 +185,7 @@ impl<R: Runtime> Reconciler<R> {
             let status = self.review(name, project, desired);
             statuses.extend(status.map(|status| (name.to_owned(), status)));
         }
+        self.data_gate.stamp_due();
         // These three forget the projects that were skipped, so a project that needs one of them is never at rest.
         self.templates.forget_unused();
         self.handovers.add(assignments, &mut statuses);
@@ -265,22 +274,30 @@ impl<R: Runtime> Reconciler<R> {
             let (spares, containers) = split_spares(instance, containers);
             let (key, containers) = (Key::new(project, name), containers.as_slice());
             let last_report = last.and_then(|last| last.reports.get(name));
-            if let Some(removed) = removed_container(instance, containers, last_report) {
-                let rollout_status = self.check_rollout(&key, instance, &[&removed]);
-                status.reports.insert(name.clone(), Report { rollout_status, ..removed.report });
-                continue;
-            }
+            let stamps = match self.admit(&key, instance, containers, last_report) {
+                ControlFlow::Continue(stamps) => stamps,
+                ControlFlow::Break(report) => {
+                    status.reports.insert(name.clone(), report);
+                    continue;
+                }
+            };
 
+            self.work.note_order(&key, instance.order);
             let rollout_status = self.check_rollout(&key, instance, containers);
             let is_unproven = rollout_status.as_ref().is_some_and(|(_, status)| !status.works());
             let owes_start = self.work.owes_start(&key, instance, containers);
             let step = next_step(Some(instance), containers, Notes { owes_start, is_unproven });
             // A replacement that has failed is as far as it will get.
             let has_failed = matches!(rollout_status, Some((_, RolloutStatus::Failed(_))));
-            let step = step.filter(|step| !(has_failed && *step == Step::Wait));
+            let step = step.filter(|step| match step {
+                Step::Wait => !has_failed,
+                Step::Stop(_) => !self.work.is_stop_refused(&key),
+                _ => true,
+            });
             let step = if waits && instance.wanted.is_active() { Some(Step::Pull) } else { step };
 
-            let start_hold = start_hold(instance, may_start_singletons, stray);
+            let needs_lease = instance.spec.is_singleton || self.work.was_fenced(&key);
+            let start_hold = start_hold(instance, needs_lease && !may_start_singletons, stray);
             let is_at_rest = step.is_none() && instance.wanted == Wanted::Run;
             let mut report =
                 self.advance(&key, (instance, containers, last_report), step, start_hold);
@@ -288,6 +305,7 @@ impl<R: Runtime> Reconciler<R> {
                 self.prepare(key, instance, &report, &spares);
             }
             report.rollout_status = rollout_status;
+            report.stamps = stamps;
             report.failed_order = report.error.is_some().then_some(instance.order);
             have_images &= report.order == instance.order;
             if waits {
@@ -297,21 +315,85 @@ impl<R: Runtime> Reconciler<R> {
             status.reports.insert(name.clone(), report);
         }
 
+        self.advance_project(
+            project,
+            assignment,
+            (waits && have_images, found.is_empty()),
+            &mut status,
+        );
+        status
+    }
+
+    /// Takes over from Docker Compose or deletes volumes, if that is due.
+    fn advance_project(
+        &mut self,
+        project: &str,
+        assignment: &Assignment,
+        (may_take_over, is_empty): (bool, bool),
+        status: &mut Status,
+    ) {
         let key = Key::new(project, "");
-        let deletes = !assignment.delete_volumes.is_empty() && found.is_empty();
+        let deletes = !assignment.delete_volumes.is_empty() && is_empty;
         status.deleted_volumes = self.work.deleted_volumes(&key, &assignment.delete_volumes);
         // A new command gets a new attempt, and not the error of the last one.
         let revision = assignment.instances.values().map(|instance| instance.basis.revision).max();
         self.work.note_order(&key, revision.unwrap_or(0));
         if self.work.is_free(&key) {
-            if waits && have_images {
+            if may_take_over {
                 self.work.take_over(key.clone());
             } else if deletes && status.deleted_volumes != assignment.delete_volumes {
                 self.work.delete_volumes(key.clone(), assignment.delete_volumes.clone());
             }
         }
         status.error = self.work.error(&key);
-        status
+    }
+
+    /// Breaks with the report of an instance that takes no step: its container is unknown, is gone for good, or runs on older
+    /// data. Otherwise this returns the stamps of its volumes.
+    fn admit(
+        &mut self,
+        key: &Key,
+        instance: &Instance,
+        containers: &[&Container],
+        last: Option<&Report>,
+    ) -> ControlFlow<Report, BTreeMap<String, u64>> {
+        // A call that is under way has a reason of its own, and may well be what the Engine is busy with.
+        let unknown = containers.iter().find(|container| container.is_unknown);
+        if let Some(unknown) = unknown.filter(|_| !self.work.is_busy(key)) {
+            self.work.note_order(key, instance.order);
+            let report = last.unwrap_or(&unknown.report).clone();
+            return ControlFlow::Break(with_hold(
+                Report { error: None, ..report },
+                Some(Hold::Unresponsive),
+            ));
+        }
+        if let Some(removed) = removed_container(instance, containers, last) {
+            let rollout_status = self.check_rollout(key, instance, &[&removed]);
+            return ControlFlow::Break(Report { rollout_status, ..removed.report });
+        }
+
+        let mut stamps = BTreeMap::new();
+        if instance.wanted.is_active() || instance.wanted == Wanted::Keep {
+            for container in containers.iter().filter(|container| container.report.phase.is_alive())
+            {
+                match self.data_gate.check_run(instance, container) {
+                    Ok(found) => stamps = found,
+                    Err(older) => {
+                        self.work.note_order(key, instance.order);
+                        self.work.interrupt(
+                            key.clone(),
+                            container,
+                            "a container that runs on older data",
+                        );
+                        return ControlFlow::Break(with_hold(
+                            container.report.clone(),
+                            Some(Hold::LostData(older)),
+                        ));
+                    }
+                }
+            }
+        }
+        ControlFlow::Continue(stamps)
     }
 
     /// Removes the containers that the assignment doesn't have. Returns the first one that still runs.
@@ -466,6 +548,13 @@ impl<R: Runtime> Reconciler<R> {
             // A call that has met the closed data is no failure of the container.
             return with_hold(Report { error: None, ..report }, Some(Hold::Data(hold)));
         }
+        if let Some((_, template)) = &template
+            && !self.work.is_busy(key)
+            && let Some(hold) =
+                self.data_gate.hold(&key.project, (instance, template), containers, &step)
+        {
+            return with_hold(Report { order: 0, error: None, ..report }, Some(hold));
+        }
         if is_start && start_hold.is_some() {
             return with_hold(report, start_hold);
         }
@@ -492,12 +581,8 @@ fn shown_container<'a>(instance: &Instance, containers: &[&'a Container]) -> Opt
 }
 
 /// Why a container must not be started now, although it may be created. `stray` is a running container that no assignment has.
-fn start_hold(
-    instance: &Instance,
-    may_start_singletons: bool,
-    stray: Option<&str>,
-) -> Option<Hold> {
-    if instance.spec.is_singleton && !may_start_singletons {
+fn start_hold(instance: &Instance, lacks_lease: bool, stray: Option<&str>) -> Option<Hold> {
+    if lacks_lease {
         return Some(Hold::LeaseEnding);
     }
 
@@ -517,9 +602,13 @@ fn with_hold(mut report: Report, hold: Option<Hold>) -> Report {
 /// What a step needs, apart from the template.
 fn step_input(instance: &Instance, containers: &[&Container], report: &Report) -> StepInput {
     let meant = current(instance, containers);
+    // A container that was removed while it was stopped has left no report.
+    let mut former_volumes = instance.needed_anonymous.clone();
+    former_volumes.extend(anonymous_names(report));
     StepInput {
         with: None,
-        former_volumes: anonymous_names(report),
+        former_volumes,
+        needs_pre_stop: instance.options.needs_pre_stop,
         timeout: instance.options.timeout,
         is_urgent: is_healed(instance, containers),
         runs_pre_start: meant.is_some_and(|container| needs_pre_start(instance, container)),

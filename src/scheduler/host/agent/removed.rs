@@ -5,7 +5,10 @@
 //! container that has run for this order and is gone has ended. The report then says so, and that keeps it away in the next
 //! comparison too. An agent that starts reads its last reports from the store.
 //!
-//! A container with a restart policy returns, and nobody has agreed that it loses its data. So the reports keep the names of
+//! So has a container that a user had stopped, whatever its restart policy: a prune removes it, and nobody wants it started. And
+//! so has a job whose run the Engine has forgotten, as after a boot from an older disk.
+//!
+//! Any other container with a restart policy returns, and nobody has agreed that it loses its data. So the reports keep the names of
 //! its anonymous volumes until it exists again. They end with the order to have a container, because `compose rm` removes a
 //! stopped one in the same way, and the next `up` gives that new volumes, as Docker Compose does.
 
@@ -18,7 +21,7 @@ use crate::runtime::Container;
 /// The exit code after SIGKILL, which `docker rm -f` sends.
 const KILLED: i64 = 137;
 
-/// What stands for the container of an instance, if that was removed and has no restart policy. `containers` are all
+/// What stands for the container of an instance, if that was removed and doesn't return. `containers` are all
 /// that have the instance's name, and `last` is the last report on it.
 pub(super) fn removed_container(
     instance: &Instance,
@@ -26,12 +29,24 @@ pub(super) fn removed_container(
     last: Option<&Report>,
 ) -> Option<Container> {
     // A job on a schedule has its own guard against a second start.
-    let runs_once = instance.spec.restart == Restart::Never && instance.run.is_none();
-    if !containers.is_empty() || instance.wanted != Wanted::Run || !runs_once {
+    if instance.wanted != Wanted::Run || instance.run.is_some() {
         return None;
     }
 
     let last = last.filter(|last| last.order == instance.order && !last.started_at.is_empty())?;
+    let runs_once = instance.spec.restart == Restart::Never;
+    let has_ended = if containers.is_empty() {
+        runs_once || last.is_stopped && !instance.spec.is_singleton
+    } else {
+        let mut reports = containers.iter().map(|container| &container.report);
+        let is_forgotten =
+            reports.all(|report| !report.phase.is_alive() && report.started_at != last.started_at);
+        runs_once && instance.spec.is_job && is_forgotten
+    };
+    if !has_ended {
+        return None;
+    }
+
     let report = Report {
         order: last.order,
         id: last.id.clone(),
@@ -40,6 +55,7 @@ pub(super) fn removed_container(
         last_exit: last.last_exit,
         started_at: last.started_at.clone(),
         is_out_of_memory: last.is_out_of_memory,
+        is_stopped: last.is_stopped,
         ..Report::default()
     };
     Some(Container { incarnation: instance.incarnation.clone(), report, ..Container::default() })

@@ -28,7 +28,7 @@ pub(super) enum Step {
     },
     /// Remove a container that no assignment has.
     RemoveStray(String),
-    /// Remove a container whose anonymous volumes wait for the next one.
+    /// Remove a container whose volumes wait for the next one, or for their new name.
     RemoveForMove(String, Luggage),
 }
 
@@ -174,7 +174,10 @@ fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option
     if instance.run.is_some() && report.phase != Phase::Created {
         return None;
     }
-    if report.phase == Phase::Created || is_stale || container.was_interrupted || owes_start {
+    // A job that a reboot has cut short may have done half of its work.
+    let runs_once = instance.spec.is_job && instance.spec.restart == Restart::Never;
+    let goes_on = container.was_interrupted && !runs_once;
+    if report.phase == Phase::Created || is_stale || goes_on || owes_start {
         return Some(Step::Start(report.id.clone()));
     }
 
@@ -195,9 +198,11 @@ pub(super) fn needs_pre_start(instance: &Instance, container: &Container) -> boo
 }
 
 fn vacate(instance: &Instance, container: &Container) -> Step {
-    match (remove(container, false), &instance.luggage) {
-        (Step::Remove { id, .. }, Some(luggage)) => Step::RemoveForMove(id, luggage.clone()),
-        (step, _) => step,
+    match remove(container, false) {
+        Step::Remove { id, .. } => {
+            Step::RemoveForMove(id, instance.luggage.clone().unwrap_or_default())
+        }
+        step => step,
     }
 }
 
@@ -297,6 +302,8 @@ mod tests {
             run: Some(fleet_types::JobRun { at: 0, has_begun }),
             ..run.clone()
         };
+        let mut migration = run.clone();
+        migration.spec.is_job = true;
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
             (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
@@ -322,6 +329,7 @@ mod tests {
             (&run, "b:new:running", "None"),
             (&run, "b:new:exited", "None"),
             (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
+            (&migration, "b:new:exited:interrupted", "None"),
             (&job(false), "b:new:created", r#"Some(Start("b"))"#),
             (&job(false), "b:new:exited:interrupted", "None"),
             (&job(true), "", "None"),
@@ -330,7 +338,11 @@ mod tests {
             (&done, "b:new:exited", "None"),
             (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
             (&order(Wanted::Prepare), "b:new:created", "None"),
-            (&vacating, "a:new:exited", removal),
+            (
+                &vacating,
+                "a:new:exited",
+                r#"Some(RemoveForMove("a", Luggage { transfer: 0, volumes: {} }))"#,
+            ),
             (&order(Wanted::Keep), "", "None"),
             (
                 &order(Wanted::Purge),

@@ -81,6 +81,8 @@ struct Memory {
     stopped: Option<String>,
     /// Why `pre_stop` has failed during this order.
     failed_hook: Option<String>,
+    /// Whether that has left the container running.
+    is_stop_refused: bool,
     /// Dropping this ends the steps of `pre_start` that are under way.
     pre_start: Option<oneshot::Sender<()>>,
     /// Whether they have passed during this order. A start that fails doesn't repeat them.
@@ -104,6 +106,8 @@ pub(super) struct StepInput {
     pub timeout: Option<u32>,
     /// For a stop: whether no user has ordered it, and it can't wait for a `pre_stop` that hangs.
     pub is_urgent: bool,
+    /// For a stop: see [`fleet_types::OrderOptions::needs_pre_stop`].
+    pub needs_pre_stop: bool,
     /// For a start.
     pub runs_pre_start: bool,
 }
@@ -167,6 +171,7 @@ impl<R: Runtime> Work<R> {
             (memory.failures, memory.error, memory.retry_at) = (0, None, None);
             memory.stopped = None;
             memory.failed_hook = None;
+            memory.is_stop_refused = false;
             memory.pre_start = None;
             memory.has_passed_pre_start = Arc::default();
         }
@@ -253,6 +258,11 @@ impl<R: Runtime> Work<R> {
         Some(FailedHook { order: memory.order, error: memory.failed_hook.clone()? })
     }
 
+    /// Whether a failed `pre_stop` has ended the order of a key, so that its container runs on.
+    pub(super) fn is_stop_refused(&self, key: &Key) -> bool {
+        self.memory.get(key).is_some_and(|memory| memory.is_stop_refused)
+    }
+
     /// Why a container can't start, if that is its own fault.
     pub(super) fn refusal(&self, key: &Key) -> Option<String> {
         let memory = self.memory.get(key)?;
@@ -263,7 +273,8 @@ impl<R: Runtime> Work<R> {
             | RuntimeError::NoImage(_)
             | RuntimeError::NoFiles(_)
             | RuntimeError::DataClosed
-            | RuntimeError::PreStop(_) => None,
+            | RuntimeError::PreStop(_)
+            | RuntimeError::NotStopped(_) => None,
         }
     }
 
@@ -333,15 +344,23 @@ impl<R: Runtime> Work<R> {
     /// under way, because a hook or a long `--timeout` may outlast the time after which the leader starts a replacement.
     pub(super) fn fence(&mut self, container: &Container) {
         let key = Key::new(&container.project, &container.instance);
+        let what =
+            if container.is_singleton { "a singleton" } else { "an only replica without a port" };
+        self.interrupt(
+            key,
+            container,
+            &format!("{what}, because no server renews this host's lease"),
+        );
+    }
+
+    /// Stops a container at once, and remembers to start it when nothing holds it back.
+    pub(super) fn interrupt(&mut self, key: Key, container: &Container, what: &str) {
         let memory = self.memory.entry(key.clone()).or_default();
         if memory.is_fencing {
             return;
         }
 
-        tracing::warn!(
-            key.name,
-            "stopping a singleton, because no server renews this host's lease"
-        );
+        tracing::warn!(key.name, "stopping {what}");
         (memory.was_fenced, memory.is_fencing) = (true, true);
         let id = container.report.id.clone();
         let has_begun = memory.is_busy && memory.stopping.as_ref() == Some(&id);
@@ -388,7 +407,8 @@ impl<R: Runtime> Work<R> {
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, input: StepInput) {
         let permits = self.permits(&key.project, &step, &input);
-        let StepInput { with, former_volumes, timeout, is_urgent, runs_pre_start } = input;
+        let stopping = Stopping::of(&input);
+        let StepInput { with, former_volumes, runs_pre_start, .. } = input;
         let runtime = Arc::clone(&self.runtime);
         let names = key.clone();
         let (sender, superseded) = oneshot::channel();
@@ -440,7 +460,7 @@ impl<R: Runtime> Work<R> {
                     }
                 }
                 (Step::Rename(id), _) => runtime.rename(id, &names.name).await?,
-                (Step::Stop(id), _) => match stop(&*runtime, id, timeout, is_urgent).await {
+                (Step::Stop(id), _) => match stopping.stop(&*runtime, id).await {
                     Err(error @ RuntimeError::PreStop(_)) => {
                         return Ok(Done::StoppedAfterFailedHook {
                             id: id.clone(),
@@ -535,13 +555,32 @@ async fn permit(semaphore: Option<&Semaphore>) -> Option<SemaphorePermit<'_>> {
     semaphore?.acquire().await.ok()
 }
 
-async fn stop(
-    runtime: &impl Runtime,
-    id: &str,
-    timeout: Option<u32>,
-    is_urgent: bool,
-) -> Result<(), RuntimeError> {
-    if is_urgent { runtime.stop_in_time(id, false).await } else { runtime.stop(id, timeout).await }
+/// How a container is stopped. The numbers take the place of its grace period.
+#[derive(Clone, Copy)]
+enum Stopping {
+    InTime,
+    UnlessHookFails(Option<u32>),
+    AfterHook(Option<u32>),
+}
+
+impl Stopping {
+    fn of(input: &StepInput) -> Self {
+        if input.is_urgent {
+            Self::InTime
+        } else if input.needs_pre_stop {
+            Self::UnlessHookFails(input.timeout)
+        } else {
+            Self::AfterHook(input.timeout)
+        }
+    }
+
+    async fn stop(self, runtime: &impl Runtime, id: &str) -> Result<(), RuntimeError> {
+        match self {
+            Self::InTime => runtime.stop_in_time(id, false).await,
+            Self::UnlessHookFails(timeout) => runtime.stop_unless_hook_fails(id, timeout).await,
+            Self::AfterHook(timeout) => runtime.stop(id, timeout).await,
+        }
+    }
 }
 
 /// Runs the steps of `pre_start`. Returns false if another order has come first.
@@ -589,7 +628,12 @@ impl Memory {
         }
         match result {
             // Another order has come meanwhile, and gets an attempt of its own.
-            Err(RuntimeError::PreStart(_)) if self.pre_start.is_none() => {}
+            Err(RuntimeError::PreStart(_) | RuntimeError::NotStopped(_))
+                if self.pre_start.is_none() => {}
+            Err(error @ RuntimeError::NotStopped(_)) => {
+                self.failed_hook = Some(text(&error));
+                self.is_stop_refused = true;
+            }
             // The pause doesn't grow, because it would add to the downtime when the data opens.
             Err(error @ RuntimeError::DataClosed) => {
                 self.error = Some(error);

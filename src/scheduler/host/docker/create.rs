@@ -203,6 +203,11 @@ impl Docker {
                  removes it, and keeps its volumes",
                 former.id
             ),
+            // Under another name, it would write to the same volumes, at the latest after the next boot.
+            None if label(&holder, labels::COMPOSE_PROJECT) == Some(creation.project) => format!(
+                "a container of Docker Compose has the name {name}; on that host, \
+                 \"docker stop {name} && docker rm {name}\" removes it, and keeps its volumes"
+            ),
             None => format!(
                 "a container of another program has the name {name}; on that host, \
                  \"docker rename {name} {name}-old\" frees the name and keeps the container"
@@ -292,7 +297,9 @@ async fn create_volume(
                  on that host, \"docker volume rm {name}\" deletes it, and the data comes back"
             )));
         }
-        let is_same = old.options.into_iter().collect::<BTreeMap<_, _>>() == options
+        let is_protected = options.is_empty() && engines::volumes::is_unprunable(&old.options);
+        let is_same = (is_protected
+            || old.options.into_iter().collect::<BTreeMap<_, _>>() == options)
             && (driver.is_empty() || driver == old.driver);
         if !is_same && !is_external {
             tracing::warn!(name, "a volume keeps the driver and options with which it was created");

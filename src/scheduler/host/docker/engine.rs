@@ -11,7 +11,9 @@ use bollard::query_parameters::ListContainersOptions;
 use engines::found;
 use fleet_types::{Platform, Resources};
 use host_data::volumes::{remapped_root, remaps_users};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::runtime::RuntimeError;
@@ -22,6 +24,23 @@ pub(super) type Result<T = ()> = std::result::Result<T, RuntimeError>;
 const CHANGE_SECONDS_MAX: u64 = 600;
 /// How long it may take for a question.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// How long it may take to describe one container, until that one counts as unknown.
+const INSPECTION_MAX: Duration = Duration::from_secs(10);
+
+/// What the Engine has said of one container.
+pub(super) enum Inspection {
+    /// `None` if there is no such container.
+    Answered(Option<Box<ContainerInspectResponse>>),
+    /// Something holds the lock of this container, such as a call to a frozen shim.
+    Hangs,
+}
+
+/// For each container whose inspection hangs, one request that waits for the end of that.
+#[derive(Default)]
+struct Hanging {
+    by_id: HashMap<String, AbortHandle>,
+    requests: JoinSet<()>,
+}
 
 /// An Engine that has answered, with what stays the same until it restarts.
 pub(super) struct Engine {
@@ -41,6 +60,7 @@ pub(super) struct Engine {
     /// Its default driver for logs, and that one's options once they are known.
     pub(super) log_driver: String,
     pub(super) log_options: OnceCell<HashMap<String, String>>,
+    hanging: Mutex<Hanging>,
 }
 
 impl Engine {
@@ -60,6 +80,7 @@ impl Engine {
             has_selinux: info.security_options.iter().flatten().any(|set| set == "name=selinux"),
             log_driver: info.logging_driver.unwrap_or_default(),
             log_options: OnceCell::new(),
+            hanging: Mutex::default(),
             api: api.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(u32::MAX),
             platform: Platform {
                 os: version.os.unwrap_or_default(),
@@ -75,6 +96,35 @@ impl Engine {
     /// Returns `None` if there is no such container.
     pub(super) async fn inspect(&self, id: &str) -> Result<Option<ContainerInspectResponse>> {
         ask(async { found(self.client.inspect_container(id, None).await) }).await
+    }
+
+    /// The same for a caller that looks at all containers, so that one which hangs must not hold it up. It waits for each
+    /// only once.
+    pub(super) async fn inspect_unless_it_hangs(&self, id: &str) -> Result<Inspection> {
+        {
+            let hanging = &mut *self.hanging.lock();
+            while hanging.requests.try_join_next().is_some() {}
+            hanging.by_id.retain(|_, request| !request.is_finished());
+            if hanging.by_id.contains_key(id) {
+                return Ok(Inspection::Hangs);
+            }
+        }
+        if let Ok(answer) = timeout(INSPECTION_MAX, self.inspect(id)).await {
+            return Ok(Inspection::Answered(answer?.map(Box::new)));
+        }
+
+        // This fails if the whole Engine hangs.
+        self.list(Some(fleet_types::labels::INSTANCE)).await?;
+        tracing::warn!(container = id, "the Docker Engine doesn't answer for one container");
+        let (client, own_id) = (self.client.clone(), id.to_owned());
+        let hanging = &mut *self.hanging.lock();
+        let request = hanging.requests.spawn(async move {
+            while let Err(Error::RequestTimeoutError) =
+                client.inspect_container(&own_id, None).await
+            {}
+        });
+        hanging.by_id.insert(id.to_owned(), request);
+        Ok(Inspection::Hangs)
     }
 
     /// Lists the containers in any state, or only those with a label, given as `NAME` or `NAME=VALUE`.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use bollard::models::{ContainerInspectResponse, ContainerSummaryStateEnum as State};
 use bollard::query_parameters::ListVolumesOptions;
@@ -9,14 +10,14 @@ use engines::proxy;
 use fleet_types::{Port, labels};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use host_data::saved_logs::LogKeeper;
-use host_data::volumes::Pooled;
+use host_data::volumes::{Parking, Pooled};
 
-use super::engine::{Engine, Result, ask};
+use super::engine::{Engine, Inspection, Result, ask};
 use super::observe::is_anonymous;
 use super::runtime::{Docker, DockerOptions};
 use super::watch::INSPECTIONS_MAX;
-use super::{former, observe};
-use crate::runtime::Inventory;
+use super::{former, observe, volumes};
+use crate::runtime::{FoundVolume, Inventory, Volumes};
 
 impl Docker {
     pub(super) fn is_cut_off(&self) -> bool {
@@ -32,7 +33,8 @@ impl Docker {
         let mut inventory = match cached {
             Some((inventory, read_at)) if read_at == changes => inventory,
             _ => {
-                let mut inventory = read(&engine, &self.options).await?;
+                let (mut inventory, volumes) = read(&engine, &self.options).await?;
+                self.cache.lock().volumes = Arc::new(volumes);
                 if let Some(pool) = &self.options.pool {
                     inventory.standby = Some(Box::pin(pool.support()).await);
                 }
@@ -59,12 +61,22 @@ impl Docker {
     }
 }
 
-async fn read(engine: &Engine, options: &DockerOptions) -> Result<Inventory> {
+async fn read(engine: &Engine, options: &DockerOptions) -> Result<(Inventory, Volumes)> {
     let (platform, capacity) = (engine.platform.clone(), engine.capacity);
     let mut inventory =
         Inventory { platform, capacity, takes_anonymous_volumes: true, ..Inventory::default() };
-    let volumes = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
-    for mut volume in volumes.into_iter().flatten().filter(|volume| !is_anonymous(&volume.name)) {
+    let listed = ask(engine.client.list_volumes(None::<ListVolumesOptions>)).await?.volumes;
+    let mut listed = listed.unwrap_or_default();
+    let mut all_volumes = volumes::describe(engine, &listed).await?;
+    for volume in &mut listed {
+        let real = Parking::real_name(&volume.name).to_owned();
+        if real != volume.name {
+            // The stamp is on its way too, so it says nothing.
+            all_volumes.insert(real.clone(), FoundVolume::default());
+            volume.name = real;
+        }
+    }
+    for mut volume in listed.into_iter().filter(|volume| !is_anonymous(&volume.name)) {
         // Such a volume has no data on this host, and must not count as a second one with its name.
         if Pooled::of(&volume.options).is_some_and(|pooled| pooled.is_closed()) {
             continue;
@@ -77,10 +89,12 @@ async fn read(engine: &Engine, options: &DockerOptions) -> Result<Inventory> {
     inventory.routes = overlay::routes().into_keys().collect();
     let mut inspections = Vec::new();
     for container in engine.list(None).await? {
-        let all = container.labels.unwrap_or_default();
-        if all.get(labels::NODE).is_some_and(|id| *id == options.node_id) {
+        let node = container.labels.as_ref().and_then(|all| all.get(labels::NODE));
+        if node == Some(&options.node_id) {
             continue;
         }
+        volumes::add_writer(&mut all_volumes, &container);
+        let all = container.labels.unwrap_or_default();
         if let Some((project, service)) = labels::compose_service(&all) {
             let name = labels::own_name(container.names.as_deref().unwrap_or_default());
             let containers = inventory.foreign_projects.entry(project.to_owned()).or_default();
@@ -92,7 +106,10 @@ async fn read(engine: &Engine, options: &DockerOptions) -> Result<Inventory> {
         if holds_ports || all.contains_key(labels::NODE) || all.contains_key(proxy::LABEL) {
             let id = container.id.unwrap_or_default();
             inspections.push(async move {
-                engine.inspect(&id).await.map(|found| Some((found?, holds_ports)))
+                engine.inspect_unless_it_hangs(&id).await.map(|inspection| match inspection {
+                    Inspection::Answered(found) => Some((*found?, holds_ports)),
+                    Inspection::Hangs => None,
+                })
             });
         }
     }
@@ -104,7 +121,7 @@ async fn read(engine: &Engine, options: &DockerOptions) -> Result<Inventory> {
         .filter(|(_, holds_ports)| *holds_ports)
         .map(|(container, _)| (observe::name(container).to_owned(), fixed_ports(container)));
     inventory.foreign_ports = ports.filter(|(_, ports)| !ports.is_empty()).collect();
-    Ok(inventory)
+    Ok((inventory, all_volumes))
 }
 
 /// The ports that the container has asked for by number.

@@ -11,7 +11,8 @@
 //! `bindings` has the addresses of published ports. `store_ports` opens the port of `x-store`, and `dial` connects to a port.
 //! `roles` checks which copies are primaries: `role_probe` runs the test, and `role_state` interprets its results.
 //! `standby` puts the containers of a project with `x-standby` on its data in the pool. `anonymous` watches which volumes are empty.
-//! `former` finds and removes the containers of an earlier agent.
+//! `former` finds and removes the containers of an earlier agent, and `set_aside` keeps those that a failover has replaced.
+//! `volumes` has the stamps and the foreign writers of volumes, and `interruptions` the stops that no order has asked for.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -26,6 +27,7 @@ mod engine;
 mod files;
 mod former;
 mod hooks;
+mod interruptions;
 mod inventory;
 mod leave;
 mod left_behind;
@@ -43,11 +45,13 @@ mod roles;
 mod runtime;
 mod save_log;
 mod serving;
+mod set_aside;
 mod standby;
 mod store_ports;
 mod sweep;
 mod take_over;
 mod usage;
+mod volumes;
 mod watch;
 
 pub use dial::connect_to_port;

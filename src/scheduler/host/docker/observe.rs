@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bollard::models::{
-    ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum, RestartPolicyNameEnum,
+    ContainerInspectResponse, ContainerStateStatusEnum, ContainerSummary, HealthStatusEnum,
+    RestartPolicyNameEnum,
 };
 use fleet_types::{Exit, Health, Phase, Report, labels};
 use serde::{Deserialize, Serialize};
@@ -154,6 +155,8 @@ impl Observed {
             health: health(found),
             exit_code: state.exit_code.unwrap_or(0),
             started_at: state.started_at.filter(|_| started.is_some()).unwrap_or_default(),
+            // During `docker rm -f`, the state is `removing`.
+            is_stopped: state.status == Some(Status::EXITED),
             is_crashing: phase == Phase::Restarting || (is_young && found.restart_count > Some(0)),
             start_seconds: start_seconds(found),
             ports: ports(found),
@@ -171,6 +174,7 @@ impl Observed {
             has_temporary_name: name(found) != text(labels::INSTANCE),
             is_singleton: text(labels::SINGLETON) == "true",
             was_interrupted: false,
+            is_unknown: false,
             report,
         };
         let policy = found.host_config.as_ref().and_then(|host| host.restart_policy.as_ref()?.name);
@@ -188,6 +192,33 @@ impl Observed {
             has_error: state.error.is_some_and(|error| !error.is_empty()),
             restarts_unless_stopped: policy == Some(RestartPolicyNameEnum::UNLESS_STOPPED),
         }
+    }
+
+    /// A container of which only its line in the Engine's list is known. In doubt, it runs.
+    pub(super) fn of_summary(summary: &ContainerSummary) -> Self {
+        let text = |name: &str| summary.labels.as_ref()?.get(name).cloned();
+        let id = summary.id.clone().unwrap_or_default();
+        let container = Container {
+            project: text(labels::PROJECT).unwrap_or_default(),
+            instance: text(labels::INSTANCE).unwrap_or_default(),
+            incarnation: text(labels::INCARNATION).unwrap_or_default(),
+            report: Report { id, phase: Phase::Running, ..Report::default() },
+            ..Container::default()
+        };
+        Self { container, ..Self::default() }
+    }
+
+    /// Keeps [`Report::is_stopped`] only if nothing but a command has stopped the container. Call it when `was_interrupted`
+    /// is known.
+    pub(super) fn settle_stop(&mut self, before: Option<&Self>) {
+        let Container { report, was_interrupted, .. } = &mut self.container;
+        // A prune takes it through the state `removing`.
+        let was_stopped = before
+            .map(|earlier| &earlier.container.report)
+            .is_some_and(|earlier| earlier.is_stopped && earlier.started_at == report.started_at);
+        report.is_stopped = (report.is_stopped || was_stopped && report.phase == Phase::Exited)
+            && !*was_interrupted
+            && !self.has_error;
     }
 
     /// Adds what the Engine forgets at each start. `was_killed` says that it has reported a lack of memory

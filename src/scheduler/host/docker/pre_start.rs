@@ -16,9 +16,16 @@ use super::hooks::end_of;
 use super::request::decode;
 use crate::runtime::RuntimeError;
 
+const SUFFIX: &str = "-pre-start";
+
 /// The name of the container in which the steps run for the copy with this id.
 fn name_of(copy: &str) -> String {
-    format!("{copy:.12}-pre-start")
+    format!("{copy:.12}{SUFFIX}")
+}
+
+/// Whether a container with this name runs a step.
+pub(super) fn is_step(name: &str) -> bool {
+    name.strip_suffix(SUFFIX).is_some_and(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Runs the steps in their order, and stops at the first that fails. The caller has to [`remove`] the last container.

@@ -24,6 +24,7 @@ use futures::StreamExt as _;
 use host_data::files::FileKeeper;
 use host_data::pool::Pool;
 use host_data::saved_logs::LogKeeper;
+use host_data::volumes::Seeds;
 use overlay::Overlay;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -36,10 +37,11 @@ use super::observe::{Observed, WritableFile, anonymous_volumes, label};
 use super::store_ports::StorePorts;
 use super::sweep::Sweeper;
 use super::watch::Cache;
-use super::{hooks, luggage, observe, pre_start};
+use super::{hooks, luggage, observe, pre_start, set_aside};
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, Inventory, Runtime, RuntimeError, by_project,
+    Container, Containers, Creation, Inventory, ReplacedContainer, Runtime, RuntimeError, Volumes,
+    by_project,
 };
 
 /// How long a start waits until the container's names are in the store.
@@ -60,6 +62,8 @@ const SWEEPS_A_DELAY: u32 = 6;
 pub(super) enum Pace {
     /// `pre_stop` runs to its end. The seconds take the place of the container's grace period.
     Ordered(Option<u32>),
+    /// The same, and the container runs on if that fails.
+    UnlessHookFails(Option<u32>),
     /// `pre_stop` gets one grace period.
     InTime,
 }
@@ -213,7 +217,9 @@ impl Docker {
         let (observed, id) = (&whole.container, &whole.container.report.id);
         let own_grace = grace_of(container);
         let (timeout, hook_limit) = match pace {
-            Pace::Ordered(timeout) => (timeout, HOOK_MAX.max(own_grace)),
+            Pace::Ordered(timeout) | Pace::UnlessHookFails(timeout) => {
+                (timeout, HOOK_MAX.max(own_grace))
+            }
             Pace::InTime => (None, own_grace),
         };
         let grace = timeout.map_or(own_grace, |seconds| Duration::from_secs(seconds.into()));
@@ -231,14 +237,32 @@ impl Docker {
             && let Ok(stored) = tokio::fs::read(self.folders(observed).hooks()).await
         {
             let all: Vec<_> = serde_json::from_slice(&stored).unwrap_or_default();
-            // A hook must not keep a container alive that has to stop.
             if let Err(error) = hooks::run(engine, id, "pre_stop", &all, hook_limit).await {
-                hook = Err(RuntimeError::PreStop(error.to_string()));
-                let error = fleet_types::redact::cause(&error.to_string());
+                let why = error.to_string();
+                let error = fleet_types::redact::cause(&why);
                 tracing::warn!(container = observed.instance, error, "a hook has failed");
+                if matches!(pace, Pace::UnlessHookFails(_)) && runs_on(engine, container).await? {
+                    self.cache.lock().exit_signs.entry(id.clone()).or_default().stop_began = None;
+                    return Err(RuntimeError::NotStopped(format!(
+                        "{why}; the container keeps running"
+                    )));
+                }
+                hook = Err(RuntimeError::PreStop(why));
             }
         }
         self.send_stop(engine, container, timeout, grace).await.and(hook)
+    }
+
+    /// Stops a container that another call is stopping. The hook of that call gets one more grace period.
+    async fn finish_stop(&self, engine: &Engine, found: &ContainerInspectResponse) -> Result {
+        let grace = grace_of(found);
+        let container = Observed::new(found, time::wall_seconds()).container;
+        if self.folders(&container).hooks().exists() {
+            let mut exits =
+                std::pin::pin!(engine.client.wait_container(&container.report.id, None));
+            drop(tokio::time::timeout(grace, exits.next()).await);
+        }
+        self.send_stop(engine, found, None, grace).await
     }
 
     /// Lets the Engine send the stop signal, and kill the container after `timeout` or its own grace period.
@@ -307,6 +331,21 @@ impl Docker {
 impl Runtime for Docker {
     async fn inventory(&self) -> Result<Inventory> {
         self.describe_host().await
+    }
+
+    fn volumes(&self) -> Arc<Volumes> {
+        Arc::clone(&self.cache.lock().volumes)
+    }
+
+    async fn stamp(&self, volumes: BTreeSet<String>, stamp: u64) -> Result {
+        self.write_stamps(volumes, stamp).await
+    }
+
+    fn has_restored_volumes(&self, project: &str, service: &str, number: u32) -> bool {
+        let seeds = Seeds::of(self.options.files.root(), project, service);
+        [seeds.of_replica(number), seeds]
+            .iter()
+            .any(|own| own.read().is_ok_and(|all| !all.is_empty()))
     }
 
     async fn containers(&self) -> Result<Containers> {
@@ -452,28 +491,31 @@ impl Runtime for Docker {
         self.stop_found(&engine, &found, Pace::Ordered(timeout)).await
     }
 
+    async fn stop_unless_hook_fails(&self, id: &str, timeout: Option<u32>) -> Result {
+        let engine = self.engine().await?;
+        let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
+        self.stop_found(&engine, &found, Pace::UnlessHookFails(timeout)).await
+    }
+
     async fn stop_in_time(&self, id: &str, has_begun: bool) -> Result {
         let engine = self.engine().await?;
         let Some(found) = self.inspect_own(&engine, id).await? else { return Ok(()) };
-        if !has_begun {
-            return self.stop_found(&engine, &found, Pace::InTime).await;
+        let stopped = if has_begun {
+            self.finish_stop(&engine, &found).await
+        } else {
+            self.stop_found(&engine, &found, Pace::InTime).await
+        };
+        if is_running(&found) {
+            self.note_interruption(id, &found).await;
         }
-
-        // The hook that the other call runs gets one more grace period, unless the container ends before that.
-        let grace = grace_of(&found);
-        let container = Observed::new(&found, time::wall_seconds()).container;
-        if self.folders(&container).hooks().exists() {
-            let mut exits = std::pin::pin!(engine.client.wait_container(id, None));
-            drop(tokio::time::timeout(grace, exits.next()).await);
-        }
-        self.send_stop(&engine, &found, None, grace).await
+        stopped
     }
 
     async fn remove(&self, id: &str, with_volumes: bool) -> Result {
         let engine = self.engine().await?;
         let Some(old) = self.inspect_own(&engine, id).await? else { return Ok(()) };
         let Observed { container, notes, .. } = Observed::new(&old, time::wall_seconds());
-        if !container.report.started_at.is_empty() {
+        if !container.report.started_at.is_empty() && set_aside::describe(&old).is_none() {
             Box::pin(self.save_log(&engine, &old)).await;
         }
         if label(&old, labels::PRE_START).is_some() {
@@ -503,7 +545,14 @@ impl Runtime for Docker {
         self.remove_files(identity.map(String::as_str), notes.writable).await
     }
 
+    fn replaced_containers(&self) -> Vec<ReplacedContainer> {
+        self.cache.lock().set_aside.values().cloned().collect()
+    }
+
     async fn remove_stray(&self, id: &str) -> Result {
+        if Box::pin(self.set_aside(id)).await? {
+            return Ok(());
+        }
         Box::pin(self.remove_and_keep_content(id)).await
     }
 
@@ -545,6 +594,18 @@ impl Runtime for Docker {
 pub(super) fn is_of_scheduler(found: &ContainerInspectResponse) -> bool {
     label(found, labels::INSTANCE).is_some_and(|name| observe::name(found).ends_with(name))
         || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref()
+        || set_aside::describe(found).is_some()
+}
+
+/// Whether a container is still in the run that this description has. A hook also fails if its container is killed.
+async fn runs_on(engine: &Engine, before: &ContainerInspectResponse) -> Result<bool> {
+    let now = engine.inspect(before.id.as_deref().unwrap_or_default()).await?;
+    let [before, now] = [Some(before), now.as_ref()].map(|found| {
+        found
+            .map(|found| Observed::new(found, 0).container.report)
+            .map(|report| (report.phase, report.started_at))
+    });
+    Ok(before == now)
 }
 
 fn is_running(container: &ContainerInspectResponse) -> bool {

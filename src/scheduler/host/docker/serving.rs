@@ -104,14 +104,18 @@ impl Wiring {
 
     /// Whether a container that has run for `age` and has these listeners accepts requests.
     fn accepts(&self, listeners: &BTreeSet<u16>, age: Duration) -> bool {
+        self.early_until.is_some_and(|until| age >= until) || self.listens(listeners, age)
+    }
+
+    /// Whether it listens on a port at which requests would arrive.
+    fn listens(&self, listeners: &BTreeSet<u16>, age: Duration) -> bool {
         let any_counts = !self.is_guest
             && (self.declared.is_empty() || age >= DECLARED_WAIT_MAX && !self.is_published);
-        self.early_until.is_some_and(|until| age >= until)
-            || listeners.iter().any(|port| any_counts || self.declared.contains(port))
+        listeners.iter().any(|port| any_counts || self.declared.contains(port))
     }
 }
 
-/// One run of a container without a health check, or with an early one.
+/// One run of a container.
 #[derive(Debug)]
 struct Run {
     started_at: String,
@@ -120,6 +124,8 @@ struct Run {
     age: Duration,
     /// When to look again; `None` if it listens.
     next: Option<Instant>,
+    /// Whether it [accepts](Wiring::accepts) requests.
+    accepts: bool,
 }
 
 /// What is known of the containers besides their descriptions. All are named by their ids.
@@ -145,9 +151,7 @@ impl Serving {
         let mut known = std::mem::take(&mut self.runs);
         for (id, observed) in containers {
             let report = &observed.container.report;
-            if report.phase != Phase::Running
-                || report.health.is_some() && observed.wiring.early_until.is_none()
-            {
+            if report.phase != Phase::Running {
                 continue;
             }
             let run = known.remove(id).filter(|run| run.started_at == report.started_at);
@@ -156,15 +160,23 @@ impl Serving {
                 seen: time::now(),
                 age: Duration::from_secs(time::wall_seconds().saturating_sub(observed.started + 1)),
                 next: Some(time::now()),
+                accepts: false,
             });
             self.runs.insert(id.clone(), run);
         }
     }
 
+    /// See [`Report::has_no_port`](fleet_types::Report::has_no_port).
+    pub(super) fn lacks_port(&self, observed: &Observed) -> bool {
+        let report = &observed.container.report;
+        let is_silent = self.runs.get(&report.id).is_some_and(|run| run.next.is_some());
+        is_silent && report.health.is_some() && !observed.wiring.has_own_kernel
+    }
+
     /// `None` if the container doesn't run.
     pub(super) fn state(&self, observed: &Observed) -> Option<CopyState> {
         let report = &observed.container.report;
-        let listens = |run: &Run| run.next.is_none() && run.started_at == report.started_at;
+        let listens = |run: &Run| run.accepts && run.started_at == report.started_at;
         let is_ready = match report.health {
             Some(health) if health != Health::Healthy => false,
             Some(_) if observed.wiring.early_until.is_none() => true,
@@ -217,18 +229,20 @@ impl Docker {
         }
         let looked = tokio::task::spawn_blocking(move || {
             let all = due.into_iter().map(|(id, seen, age, wiring)| {
-                (id, seen, age, wiring.accepts(&tcp_listeners(&wiring.sockets), age))
+                let listeners = tcp_listeners(&wiring.sockets);
+                (id, seen, age, wiring.listens(&listeners, age), wiring.accepts(&listeners, age))
             });
             all.collect::<Vec<_>>()
         });
         let looked = looked.await.unwrap_or_default();
         let (mut cache, mut has_news) = (self.cache.lock(), false);
-        for (id, seen, age, listens) in looked {
+        for (id, seen, age, listens, accepts) in looked {
             let run = cache.serving.runs.get_mut(&id);
             if let Some(run) = run.filter(|run| run.seen == seen && run.next.is_some()) {
                 let pause = (age / PAUSE_SHARE).clamp(PAUSE_MIN, PAUSE_MAX);
                 run.next = (!listens).then(|| time::now() + pause);
-                has_news |= listens;
+                has_news |= listens || accepts && !run.accepts;
+                run.accepts |= accepts;
             }
         }
         has_news

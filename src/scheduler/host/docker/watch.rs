@@ -22,7 +22,7 @@ use overlay::{CopyState, Overlay, PortReport};
 use tokio::time::{Instant, sleep_until};
 
 use super::anonymous::Contents;
-use super::engine::{Engine, Result, ask};
+use super::engine::{Engine, Inspection, Result, ask};
 use super::files::Changes;
 use super::observe;
 use super::observe::ExitSigns;
@@ -31,8 +31,9 @@ use super::replaced::Replacements;
 use super::roles::Roles;
 use super::runtime::Docker;
 use super::serving::Serving;
+use super::set_aside;
 use super::usage::Usage;
-use crate::runtime::{Container, Inventory, RuntimeError};
+use crate::runtime::{Container, Inventory, ReplacedContainer, RuntimeError, Volumes};
 
 /// The pause between two looks at what has no events: files, the host's load, and the time.
 const TICK: Duration = Duration::from_secs(3);
@@ -72,6 +73,10 @@ pub(super) struct Cache {
     connection: Option<Connection>,
     /// The scheduler's containers, by id.
     pub(super) containers: BTreeMap<String, Observed>,
+    /// Those that were put aside, which are not among them.
+    pub(super) set_aside: BTreeMap<String, ReplacedContainer>,
+    /// The volumes of the last inventory.
+    pub(super) volumes: Arc<Volumes>,
     /// Whether all containers have been inspected once.
     pub(super) is_complete: bool,
     pub(super) serving: Serving,
@@ -118,6 +123,8 @@ impl Cache {
             node_id,
             connection: None,
             containers: BTreeMap::new(),
+            set_aside: BTreeMap::new(),
+            volumes: Arc::default(),
             is_complete: false,
             serving: Serving::default(),
             roles: Roles::default(),
@@ -225,6 +232,7 @@ impl Cache {
         if !container.report.anonymous.is_empty() {
             container.report.unwatched_volumes.clear();
         }
+        container.report.has_no_port = self.serving.lacks_port(observed);
         container.report.role = self.roles.reported(&container.report);
         container.report.claims_primary = self.roles.claims_primary(&container.report);
         container.report.replaced_path =
@@ -311,7 +319,8 @@ impl Docker {
         if must_list {
             let listed = engine.list(Some(labels::INSTANCE)).await?;
             let mut cache = self.cache.lock();
-            let known: Vec<_> = cache.containers.keys().cloned().collect();
+            let known: Vec<_> =
+                cache.containers.keys().chain(cache.set_aside.keys()).cloned().collect();
             for id in listed.into_iter().filter_map(|summary| summary.id).chain(known) {
                 cache.mark(&id);
             }
@@ -402,9 +411,21 @@ impl Docker {
     ) -> Result {
         // The code of a later exit would not belong to this description.
         let code = self.cache.lock().exit_signs.get(&id).and_then(|signs| signs.code);
-        let found = engine.inspect(&id).await?.filter(|found| self.is_own(found));
+        let Inspection::Answered(found) = engine.inspect_unless_it_hangs(&id).await? else {
+            return self.mark_unknown(engine, id).await;
+        };
+        let mut found = found.map(|found| *found).filter(|found| self.is_own(found));
+        let replaced = found.as_ref().and_then(set_aside::describe);
+        if replaced.is_some() {
+            found = None;
+        }
         self.follow_store(&id, found.as_ref()).await;
+        let was_fenced = self.follow_interruption(&id, found.as_ref());
         let mut cache = self.cache.lock();
+        match replaced {
+            Some(replaced) => cache.set_aside.insert(id.clone(), replaced),
+            None => cache.set_aside.remove(&id),
+        };
         if cache.outdated.get(&id) == Some(&mark) {
             cache.outdated.remove(&id);
         }
@@ -429,11 +450,28 @@ impl Docker {
             && observed.notes.has_secrets
             && !self.folders(&observed.container).has_secrets();
         observed.container.was_interrupted = lacks_secrets
+            || was_fenced
             || self.was_stopped_by_gate(&found, &observed)
             || observed.was_interrupted(before.as_ref(), outage);
+        observed.settle_stop(before.as_ref());
         self.note_run(&mut cache.roles, &observed.container);
         cache.contents.note(engine, &found, &observed);
         cache.containers.insert(id, observed);
+        Ok(())
+    }
+
+    /// Keeps what is known of a container whose inspection hangs. It stays outdated, so each tick looks at it again.
+    async fn mark_unknown(&self, engine: &Engine, id: String) -> Result {
+        if !self.cache.lock().containers.contains_key(&id) {
+            let own = format!("{}={}", labels::NODE, self.options.node_id);
+            let listed = engine.list(Some(&own)).await?;
+            let summary = listed.iter().find(|summary| summary.id.as_ref() == Some(&id));
+            let Some(summary) = summary else { return Ok(()) };
+            self.cache.lock().containers.insert(id.clone(), Observed::of_summary(summary));
+        }
+        if let Some(observed) = self.cache.lock().containers.get_mut(&id) {
+            observed.container.is_unknown = true;
+        }
         Ok(())
     }
 

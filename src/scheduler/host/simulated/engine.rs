@@ -12,10 +12,12 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::machine::{Machine, Run};
+use super::machine::{DiskImage, Machine, Run};
 use super::program::Program;
 use crate::Candidates;
-use crate::runtime::{Container, Containers, Creation, Inventory, Runtime, RuntimeError};
+use crate::runtime::{
+    Container, Containers, Creation, FoundVolume, Inventory, Runtime, RuntimeError, Volumes,
+};
 
 type Result<T> = std::result::Result<T, RuntimeError>;
 
@@ -97,6 +99,30 @@ impl Engine {
         self.change(Machine::boot);
     }
 
+    /// An image of the engine's disk.
+    pub fn disk_image(&self) -> DiskImage {
+        self.settled().image()
+    }
+
+    /// Cuts the power, and gives the engine another disk. Returns the one that it had.
+    pub fn swap_disk(&self, image: DiskImage) -> DiskImage {
+        self.cut_power();
+        self.change(|machine, _| machine.swap_disk(image))
+    }
+
+    /// Lets a container of another program write to a volume, which is created if it is missing. `project` is its Compose project.
+    pub fn add_foreign_writer(&self, volume: &str, container: &str, project: Option<&str>) {
+        self.change(|machine, _| {
+            let writers = &mut machine.volumes.create(volume, None).foreign_writers;
+            writers.insert(container.to_owned(), project.map(str::to_owned));
+        });
+    }
+
+    /// Does what `docker system prune` does. With `volumes`, it also deletes all that are unused.
+    pub fn prune(&self, volumes: bool) {
+        self.change(|machine, _| machine.prune(volumes));
+    }
+
     /// Makes the containers of the program with this name exit with 1.
     pub fn crash(&self, program: &str) {
         self.change(|machine, now| machine.crash(program, now));
@@ -167,6 +193,34 @@ impl Runtime for Engine {
                 ..Inventory::default()
             }
         })
+    }
+
+    fn volumes(&self) -> Arc<Volumes> {
+        let machine = self.machine.lock();
+        let all = machine.volumes.by_name.iter().map(|(name, volume)| {
+            (
+                name.clone(),
+                FoundVolume {
+                    stamp: Some(volume.stamp),
+                    foreign_writers: volume.foreign_writers.clone(),
+                },
+            )
+        });
+        Arc::new(all.collect())
+    }
+
+    async fn stamp(&self, volumes: BTreeSet<String>, stamp: u64) -> Result<()> {
+        self.call(|machine, _| {
+            for name in &volumes {
+                machine
+                    .volumes
+                    .by_name
+                    .entry(name.clone())
+                    .and_modify(|volume| volume.stamp = stamp);
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn containers(&self) -> Result<Containers> {
@@ -245,7 +299,19 @@ impl Runtime for Engine {
         self.read(|_| ())
     }
 
+    async fn stop_unless_hook_fails(&self, id: &str, timeout: Option<u32>) -> Result<()> {
+        let fails = self.read(|machine| {
+            let mut all = machine.containers();
+            all.any(|(container, program)| container.report.id == id && program.has_failing_hook)
+        })?;
+        if fails {
+            return Err(RuntimeError::NotStopped("pre_stop exited with 1".to_owned()));
+        }
+        self.stop(id, timeout).await
+    }
+
     async fn stop_in_time(&self, id: &str, _: bool) -> Result<()> {
+        self.change(|machine, _| machine.note_interruption(id));
         self.clone().with_hooks(Duration::ZERO).stop(id, None).await
     }
 

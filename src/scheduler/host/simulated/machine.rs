@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::pool::{Files, Pool};
 use super::program::Program;
-use super::volumes::{ANONYMOUS, Volumes, Write};
+use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
 use crate::Candidates;
 use crate::runtime::{Container, Containers, Creation, RuntimeError, by_project};
 
@@ -34,7 +34,7 @@ pub struct Run {
     pub program: Program,
     /// Each volume by name or path, with a text that only its copies share.
     pub data: BTreeMap<String, String>,
-    /// What each named volume contained at the start.
+    /// What each volume contained at the start, by name or path.
     pub found: BTreeMap<String, BTreeSet<Write>>,
     /// The writes of clients that each volume and bind mount contained at the start.
     pub files: Files,
@@ -42,10 +42,20 @@ pub struct Run {
     pub started: Instant,
     /// When it became healthy.
     pub healthy: Option<Instant>,
+    /// Whether the agent has started it. Otherwise the engine has, for its restart policy.
+    pub is_ordered: bool,
     /// When it ended, and its exit code.
     pub ended: Option<(Instant, i64)>,
 }
 
+/// The containers and volumes of a host at one moment, as an image of its disk has them.
+#[derive(Default)]
+pub struct DiskImage {
+    held: BTreeMap<String, Held>,
+    volumes: BTreeMap<String, Volume>,
+}
+
+#[derive(Clone)]
 struct Held {
     container: Container,
     program: Program,
@@ -176,7 +186,12 @@ impl Machine {
         }
         let inherited = match creation.predecessor.map(|id| self.held.get(id)) {
             None if self.is_taken(creation.instance) => return refusal("the name is in use"),
-            None => creation.luggage.map_or_default(|kept| kept.volumes.clone()),
+            None => {
+                let mut former = creation.former_volumes.clone();
+                former.retain(|_, name| self.volumes.by_name.contains_key(name));
+                former.extend(creation.luggage.map_or_default(|kept| kept.volumes.clone()));
+                former
+            }
             Some(None) => return refusal("the predecessor is gone"),
             Some(Some(predecessor)) => predecessor.data.clone(),
         };
@@ -206,6 +221,7 @@ impl Machine {
             has_temporary_name: creation.predecessor.is_some(),
             is_singleton: creation.is_singleton,
             was_interrupted: false,
+            is_unknown: false,
             report: Report {
                 id: id.clone(),
                 phase: Phase::Created,
@@ -249,6 +265,9 @@ impl Machine {
             }
             held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
             self.ordered.insert(id.to_owned());
+            if let Some(run) = self.runs.last_mut() {
+                run.is_ordered = true;
+            }
         }
         self.relist(id);
         Ok(())
@@ -282,6 +301,13 @@ impl Machine {
         }
         self.volumes.by_name.retain(|name, _| !names.contains(name));
         Ok(())
+    }
+
+    /// Notes that no order has ended the present run of a container.
+    pub(super) fn note_interruption(&mut self, id: &str) {
+        if let Some(held) = self.held.get_mut(id) {
+            held.is_closing |= held.run.is_some();
+        }
     }
 
     /// Stops the containers of a project whose data is closed, and returns when they will have ended.
@@ -325,6 +351,39 @@ impl Machine {
             }
         }
         written
+    }
+
+    /// An image has the running containers as a power cut leaves them.
+    pub(super) fn image(&self) -> DiskImage {
+        let mut held = self.held.clone();
+        for held in held.values_mut().filter(|held| held.run.is_some()) {
+            (held.run, held.ends, held.recovers) = (None, None, None);
+            held.container.was_interrupted = true;
+            let report = &mut held.container.report;
+            (report.phase, report.exit_code, report.is_serving) =
+                (Phase::Exited, FOUND_DEAD, false);
+        }
+        DiskImage { held, volumes: self.volumes.by_name.clone() }
+    }
+
+    /// Puts another disk into a host without power, and returns the one that it had.
+    pub(super) fn swap_disk(&mut self, image: DiskImage) -> DiskImage {
+        let held = std::mem::replace(&mut self.held, image.held);
+        let volumes = std::mem::replace(&mut self.volumes.by_name, image.volumes);
+        self.relist_all();
+        DiskImage { held, volumes }
+    }
+
+    /// Removes the containers that don't run, and with `volumes` the volumes that no container has.
+    pub(super) fn prune(&mut self, volumes: bool) {
+        self.held.retain(|_, held| held.run.is_some());
+        if volumes {
+            let names =
+                self.volumes.by_name.keys().filter(|name| self.users(name).next().is_some());
+            let used: BTreeSet<_> = names.cloned().collect();
+            self.volumes.by_name.retain(|name, _| used.contains(name));
+        }
+        self.relist_all();
     }
 
     pub(super) fn cut_power(&mut self, now: Instant) {
@@ -400,7 +459,8 @@ impl Held {
         report.started_at = format!("run {}", runs.len());
         report.health =
             (program.elects || program.healthy_after.is_some()).then_some(Health::Starting);
-        report.is_serving = report.health.is_none();
+        report.is_serving = report.health.is_none() && !program.has_no_port;
+        report.has_no_port = report.health.is_some() && program.has_no_port;
         self.recovers = program.healthy_after.map(|after| now + after);
         self.ends = program.exits_after.map(|after| (now + after, 0));
         self.run = Some(runs.len());
@@ -409,6 +469,7 @@ impl Held {
         for (path, name) in &self.data {
             let files = &mut volumes.create(name, None).data;
             data.insert(path.clone(), files.origin.clone());
+            found.insert(path.clone(), files.writes.clone());
             files.writes.insert(Write::First(id.clone()));
         }
         for name in &program.volumes {
@@ -432,6 +493,7 @@ impl Held {
             files: files.collect(),
             started: now,
             healthy: None,
+            is_ordered: false,
             ended: None,
         });
     }

@@ -18,7 +18,7 @@ mod volumes;
 pub use database::{DatabaseCopy, Findings};
 pub use engine::Engine;
 pub use keeper::Keeper;
-pub use machine::Run;
+pub use machine::{DiskImage, Run};
 pub use pool::Files;
 pub use program::Program;
 pub use storage::{Disk, DiskFaults};

@@ -14,6 +14,7 @@ use crate::runtime::RuntimeError;
 
 /// What the containers of a simulated service do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Program {
     /// The name of the service and of its image.
     pub name: String,
@@ -30,6 +31,12 @@ pub struct Program {
     /// Whether it is a copy of a database with `x-primary`. A test plays its election, and sets its health.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub elects: bool,
+    /// Whether it listens on no port.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_port: bool,
+    /// Whether its `pre_stop` fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failing_hook: bool,
     /// Its restart policy.
     pub restart: Restart,
     /// Its named volumes.

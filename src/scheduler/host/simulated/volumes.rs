@@ -34,14 +34,18 @@ pub(super) struct Data {
     pub rows: Rows,
 }
 
+#[derive(Clone)]
 pub(super) struct Volume {
     pub project: Option<String>,
     /// The inode of its folder, which stays with the data when that gets another name.
     pub inode: u64,
     pub data: Data,
+    /// It lies beside the data, and stays when that is exchanged.
+    pub stamp: u64,
+    pub foreign_writers: BTreeMap<String, Option<String>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
     pub host: String,
@@ -62,7 +66,13 @@ impl Volumes {
             writes: BTreeSet::new(),
             rows: Rows::default(),
         };
-        self.by_name.entry(name.to_owned()).or_insert(Volume { project, inode, data })
+        self.by_name.entry(name.to_owned()).or_insert(Volume {
+            project,
+            inode,
+            data,
+            stamp: 0,
+            foreign_writers: BTreeMap::new(),
+        })
     }
 
     /// The volumes that a host lists. Copies of an anonymous one have names of their own.

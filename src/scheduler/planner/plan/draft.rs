@@ -129,6 +129,7 @@ impl<'a> Draft<'a> {
         instance.order = self.random();
         instance.options.timeout = self.timeout;
         instance.rollout.handover = None;
+        instance.options.needs_pre_stop = false;
         instance.options.spares_content &= !instance.wanted.is_active();
         if instance.wanted == Wanted::Run {
             instance.history.has_run = true;
@@ -136,6 +137,13 @@ impl<'a> Draft<'a> {
         }
         self.store(host, name, instance);
         self.mark_busy();
+    }
+
+    /// Marks the order that a container has just got as the stop or restart of a command, which a failed `pre_stop` ends.
+    pub(super) fn require_pre_stop(&mut self, placed: &Placed<'_>) {
+        if let Some(instance) = self.assignment(placed.host).instances.get_mut(placed.name) {
+            instance.options.needs_pre_stop = true;
+        }
     }
 
     /// Calls [`Self::order`] with a changed copy of a container's present record.

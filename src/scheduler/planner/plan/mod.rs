@@ -12,7 +12,8 @@
 //! | `copy_pins` | the same for a copy that has volumes of its own |
 //! | `roles` | that a primary changes last, and hands its role over first |
 //! | `newest`, `start_order` | which copy has the newest data; that the others start after it |
-//! | `needed_volumes` | that no host replaces a deleted volume by an empty one |
+//! | `safeguards`, `needed_volumes` | which containers their hosts fence; that none starts on empty or older data |
+//! | `failed_stops`, `downtime` | what follows from a failed `pre_stop`; since when a service has been down |
 //! | `loads`, `choose` | what is taken of each host; the best of the hosts that [`fit`](crate::fit) |
 //! | `gathering` | the host on which a project stays together |
 //! | `peers`, `peers_together` | different hosts for the members of one cluster; the warning if they share one |
@@ -33,8 +34,10 @@ mod anonymous;
 mod choose;
 mod copy_pins;
 mod dependencies;
+mod downtime;
 mod draft;
 mod dry_run;
+mod failed_stops;
 mod gathering;
 mod global;
 mod healing;
@@ -55,6 +58,7 @@ mod rebalance;
 mod removal;
 mod replace;
 mod roles;
+mod safeguards;
 mod scaling;
 mod service;
 mod standby;
@@ -72,6 +76,7 @@ pub(crate) use dry_run::carry_out;
 pub use dry_run::dry_run;
 pub use losses::{Slowdown, find_losses};
 pub(crate) use moved_replicas::{Cargo, cargo_of, has_movable_volumes, replicas_with};
+pub(crate) use pins::is_used;
 pub use planner::plan;
 pub(crate) use standby::{check_standby_host, have_users_stopped, stopping_time};
 pub(crate) use standby_delay::{Delay, delay_of_move, has_transfer, wants_move};

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::{Comeback, CopyData, DataOfCopies, Goal, Health, Phase, Role, Service, Standing};
 
 use super::draft::Draft;
-use super::needed_volumes::{Holders, lacks_volume, mark_needed};
+use super::needed_volumes::lacks_volume;
 use super::roles::primary;
 use super::view::{Placed, PlanningView};
 use crate::reasons::Blocker;
@@ -48,7 +48,6 @@ pub(super) fn follow<'a>(
         return;
     }
     let mut superseded = BTreeSet::new();
-    let mut holders = Holders::default();
     if service.primary.is_some() {
         let election = Election::of(view, name, service);
         for number in election.numbers() {
@@ -60,7 +59,6 @@ pub(super) fn follow<'a>(
                 }
                 continue;
             };
-            holders.filled.insert(number);
             store(view, service, number, election.with_lag(number, data), draft);
             if let Some(comeback) = data.comeback {
                 superseded.insert(number);
@@ -68,9 +66,9 @@ pub(super) fn follow<'a>(
             }
         }
 
-        holders.has_primary = election.leading.is_some();
+        // Beside a primary, an empty or older replica can't take the place of the newest data.
         for copy in view.copies(name) {
-            if holders.admit_empty_copy() && lacks_volume(view, copy) {
+            if election.leading.is_some() && lacks_volume(view, copy) {
                 store(view, service, copy.instance.number, CopyData::EMPTY, draft);
             }
         }
@@ -85,7 +83,6 @@ pub(super) fn follow<'a>(
         }
     }
     mark_instances(view, name, &superseded, draft);
-    mark_needed(view, name, service, &holders, draft);
 }
 
 /// Whether a service is the sidecar of one with `x-primary`, whose roles decide about their volumes.
@@ -295,6 +292,9 @@ fn store(
         if record.data != data {
             let mut record = record.clone();
             record.data = data;
+            if data.is_empty {
+                record.stamp = None;
+            }
             draft.plan.volumes.insert(volume, Some(record));
         }
     }

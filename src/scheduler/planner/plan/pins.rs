@@ -206,8 +206,11 @@ pub(super) fn volume_host<'a>(
     let mut lost_with = None;
     if let Some(VolumeHost { host, id, .. }) = state.volumes.get(volume) {
         let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
-        // A user may have deleted it. Then the next one may be anywhere.
+        // If a user has deleted one that never had data, the next one may be anywhere.
         let is_deleted = || {
+            if state.volumes.get(volume).is_some_and(|record| !record.data.is_empty) {
+                return false;
+            }
             let is_with_user = group.iter().any(|(name, service)| {
                 let mut there = view.copies(name).iter().filter(|copy| copy.host == host);
                 there.any(|copy| service.copy_mounts(copy.instance.number, volume))
@@ -263,7 +266,7 @@ fn is_of_project(state: &State, host: &str, volume: &str) -> bool {
 }
 
 /// Whether a container of any project on this host has the volume, or is about to create it.
-fn is_used(state: &State, host: &str, volume: &str) -> bool {
+pub(crate) fn is_used(state: &State, host: &str, volume: &str) -> bool {
     state.projects.iter().any(|(name, project)| {
         let assignment = state.assignments.get(name).and_then(|all| all.get(host));
         assignment.iter().flat_map(|assignment| assignment.instances.values()).any(|instance| {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::{CopyData, Goal, Project, Standing, State, VolumeHost, Wanted};
 
-use super::anonymous;
 use super::copy_pins::ServicePins;
 use super::draft::{Draft, Plan};
 use super::identity::note_machines;
@@ -22,6 +21,7 @@ use super::standby;
 use super::update_outcome::{complete, note_failures, roll_back};
 use super::view::PlanningView;
 use super::volumes::{delays_end, hold};
+use super::{anonymous, downtime, failed_stops, safeguards};
 
 /// Plans the next step of these projects. A later plan counts on the earlier ones. `seed` decides between
 /// equal hosts and gives the numbers of orders, so each call needs another one.
@@ -56,6 +56,9 @@ pub(super) fn plan_all<'a>(
         let mut draft = Draft::new(state, name, seed, mode != Mode::Real);
         draft.skips_waits = mode == Mode::DryRunWithoutWaits;
         plan_project(&view, &mut loads, &mut claims, &mut round, &mut draft);
+        if !project.is_ending {
+            downtime::note(&view, &mut draft);
+        }
         let mut plan = draft.plan;
         plan.progress.revision = project.revision;
         plan
@@ -74,7 +77,10 @@ fn plan_project<'a>(
         return;
     }
     if !view.project.is_ending
-        && (note_machines(view, draft) || roll_back(view, draft) || undo_failed_moves(view, draft))
+        && (note_machines(view, draft)
+            || failed_stops::take_back(view, draft)
+            || roll_back(view, draft)
+            || undo_failed_moves(view, draft))
     {
         return;
     }
@@ -135,6 +141,7 @@ fn plan_project<'a>(
     forget_schedules(view, draft);
     take_over(view, draft);
     standby::explain(view, draft);
+    safeguards::update(view, &pins, draft);
     let mut placed = view.staying.values().flatten();
     let is_working = placed.any(|copy| {
         copy.standing == Standing::Up && !copy.is_order_done() && copy.instance.run.is_none()
@@ -199,7 +206,8 @@ pub(super) fn claim<'a>(
         .filter(|owner| !owner.is_empty() && *owner != view.name);
     let project = other.unwrap_or(if is_own { view.name } else { "" }).to_owned();
     let data = data_of_claim(view, volume, host);
-    let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project, data };
+    let stamp = stored.and_then(|record| record.stamp);
+    let claim = VolumeHost { host: host.to_owned(), id: record.id.clone(), project, data, stamp };
     let is_first = claims.insert(volume, host).is_none();
 
     // An earlier service of this plan may have stored more about the data.
@@ -208,22 +216,17 @@ pub(super) fn claim<'a>(
     }
 }
 
-/// What a volume holds on this host. That of a copy is empty if its first container is only now being created.
+/// What a volume holds on this host. Without a record, it counts as empty until a container has it. The volume of one replica is
+/// not empty if it exists already, because that decides which replica starts first.
 fn data_of_claim(view: &PlanningView<'_>, volume: &str, host: &str) -> CopyData {
     let state = view.state;
-    let mut owners = view
-        .project
-        .services
-        .iter()
-        .filter_map(|(name, service)| Some(view.copy(name, service.copy_with_volume(volume)?)));
-    let is_of_copy = owners.clone().next().is_some();
-    let has_container = owners.any(|copy| copy.is_some_and(|copy| copy.host == host));
-
+    let mut services = view.project.services.values();
+    let is_of_copy = services.any(|service| service.copy_with_volume(volume).is_some());
     let is_new = state.standing(host) == Standing::Up && !state.has_volume(host, volume);
     match state.volumes.get(volume) {
-        Some(stored) if !is_of_copy || !is_new || has_container => stored.data,
-        _ if is_of_copy && is_new => CopyData::EMPTY,
-        _ => CopyData::default(),
+        Some(stored) => stored.data,
+        None if is_new || !is_of_copy => CopyData::EMPTY,
+        None => CopyData::default(),
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) fn finish_removals<'a>(
         } else if placed.standing == Standing::Up {
             draft.mark_busy();
         } else {
-            draft.plan.waits_for_time |= placed.instance.spec.is_singleton;
+            draft.plan.waits_for_time |= view.awaits_fence(placed);
             draft.stuck(placed, &WhyStuck::RemovalWaitsFor(placed.host));
         }
     }

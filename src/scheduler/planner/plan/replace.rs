@@ -15,7 +15,7 @@ use fleet_types::{Goal, Instance, Service, Wanted};
 
 use super::draft::Draft;
 use super::updater::Updater;
-use super::view::Placed;
+use super::view::{Placed, is_only_worker};
 use crate::reasons::{Blocker, Cause};
 
 impl<'a> Updater<'_, 'a> {
@@ -68,6 +68,7 @@ impl<'a> Updater<'_, 'a> {
             && (old.report.keeps_data.is_none() || self.service.shares_storage)
             && self.service.placement.ports.is_empty()
             && self.view.may_overlap(self.name, self.service)
+            && !is_only_worker(old, self.service)
     }
 
     /// Whether only its storage keeps a container from running beside its replacement.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
-use fleet_types::{Goal, Move, OwnData, Phase, Service, Standing, Wanted};
+use fleet_types::{Goal, Move, OwnData, Phase, Restart, Service, Standing, Wanted};
 
 use super::anonymous::{movable_volumes, needs_last_look};
 use super::choose::Chooser;
@@ -18,8 +18,9 @@ use super::progress::RolloutProgress;
 use super::rebalance::Round;
 use super::removal::remove;
 use super::roles;
+use super::safeguards::is_only_replica;
 use super::start_order::waiting_copies;
-use super::update::keep_if_ended;
+use super::update::{keep_if_ended, mark_ended};
 use super::updater::Updater;
 use super::view::{Placed, PlanningView};
 use super::volumes::{hold_copies, make_way};
@@ -27,6 +28,9 @@ use crate::reasons::{
     Awaited, Blocker, Cause, Immovable, NoHostFits, PinReason, Unfit, WhyHere, WhyLeave, WhyStuck,
     WhyUnplaced,
 };
+
+/// A shutdown stops containers too. So an exit counts as a user's only if its host was up for so many seconds afterwards.
+const STOPPED_SECONDS_MIN: u64 = 30;
 
 /// A container that needs a host.
 pub(super) struct Missing<'a> {
@@ -207,13 +211,20 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.updater.advance(placed, self.draft);
             return false;
         };
+        if is_current && was_stopped_by_hand(view, placed) {
+            self.draft.edit_and_store(placed, |next| mark_ended(next, placed.report.exit_code));
+            return false;
+        }
         let is_gone = matches!(placed.standing, Standing::Lost | Standing::Removed);
-        let obstacle = self
-            .obstacle(placed)
-            .or_else(|| (is_gone && !is_abandoned).then_some(Immovable::Singleton));
+        let fence =
+            if instance.spec.is_singleton { Immovable::Singleton } else { Immovable::Worker };
+        let obstacle = self.obstacle(placed).or((is_gone && !is_abandoned).then_some(fence));
         self.draft.plan.waits_for_time |= is_gone && !is_abandoned;
         if let Some(obstacle) = obstacle {
-            let has_lost_data = matches!(obstacle, Immovable::LostData { .. });
+            let needs_user = matches!(
+                obstacle,
+                Immovable::LostData { .. } | Immovable::JobBegun(_) | Immovable::MayBeJob(_)
+            );
             self.draft.stuck(placed, &WhyStuck::of(why, obstacle));
             let is_with_its_data = self
                 .pins
@@ -223,7 +234,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             let is_unsuited =
                 placed.standing == Standing::Up && view.rules(service).suits(placed.host).is_err();
             let is_too_large = self.outgrows_host(placed);
-            let may_advance = is_with_its_data && !is_too_large && !has_lost_data;
+            let may_advance = is_with_its_data && !is_too_large && !needs_user;
             if is_unsuited || !may_advance {
                 self.draft.plan.progress.held_back.insert(placed.name.to_owned());
             }
@@ -364,7 +375,8 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         let Updater { view, name, service, .. } = self.updater;
         let (host, data) = (placed.host, view.own_data(service, placed));
         if placed.standing == Standing::Removed {
-            return data.map(|why| Immovable::LostData { service: name, why });
+            let lost = data.map(|why| Immovable::LostData { service: name, why });
+            return lost.or_else(|| self.unfinished_job(placed));
         }
         if let Some(why) = data {
             // Advice about its anonymous volumes would be false while something else keeps it here.
@@ -393,6 +405,9 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
         if runs && view.is_job(name) {
             return Some(Immovable::Awaited);
         }
+        if let Some(job) = self.unfinished_job(placed) {
+            return Some(job);
+        }
         match self.pins.of(placed.instance.number) {
             Some(Pin { host: Some(host), reason, .. }) if *host != placed.host => {
                 let unfit = self.check_pinned_host(host).err()?;
@@ -408,6 +423,36 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 vacancy.clone().err().map(Immovable::NoHostFits)
             }
         }
+    }
+
+    /// Why a container that may have begun its work must not begin it again elsewhere. A command does ask for that.
+    fn unfinished_job(&self, placed: &Placed<'a>) -> Option<Immovable<'a>> {
+        let Updater { view, name, service, .. } = self.updater;
+        let Placed { host, instance, report, standing, .. } = *placed;
+        if instance.wanted != Wanted::Run || !view.is_current(service, instance) {
+            return None;
+        }
+
+        let runs_pre_start = instance.options.runs_pre_start && !placed.is_order_done();
+        if standing == Standing::Up {
+            // Its host may have started it since the last report.
+            let is_starting =
+                view.is_job(name) && !placed.is_order_done() && report.error.is_none();
+            return is_starting.then_some(Immovable::Awaited);
+        }
+        if view.is_job(name) || runs_pre_start {
+            return Some(Immovable::JobBegun(name));
+        }
+
+        // Nothing tells a job from a worker without a restart policy. A drain or a removal says that the host is gone.
+        let is_silent = standing == Standing::Lost && !view.state.is_drained(host);
+        let is_free = self.pins.of(instance.number).is_none_or(|pin| !pin.is_fixed);
+        let may_be_job = is_only_replica(service)
+            && service.restart == Restart::Never
+            && !service.is_singleton
+            && !service.allows_several_writers
+            && !report.listens();
+        (is_silent && is_free && may_be_job).then_some(Immovable::MayBeJob(name))
     }
 
     /// Whether a host takes one more container.
@@ -557,6 +602,18 @@ impl Missing<'_> {
     fn is_lost(&self) -> bool {
         self.instead_of.is_some_and(|placed| !placed.instance.wanted.is_leaving())
     }
+}
+
+/// Whether a user has stopped a container with Docker's own command. It then stays stopped instead of moving.
+fn was_stopped_by_hand(view: &PlanningView<'_>, placed: &Placed<'_>) -> bool {
+    let Placed { host, instance, report, .. } = *placed;
+    let down_for = view.state.down_for.get(host).map_or(0, std::time::Duration::as_secs);
+    let last_seen = view.state.now.saturating_sub(down_for);
+    report.is_stopped
+        && instance.wanted == Wanted::Run
+        && !instance.spec.is_singleton
+        && placed.is_order_done()
+        && report.last_exit.is_some_and(|exit| exit.at + STOPPED_SECONDS_MIN <= last_seen)
 }
 
 /// Whether a copy was stopped for a transfer, and no command has changed it since.

@@ -47,6 +47,7 @@ use fleet_types::{Goal, Instance, Phase, Restart, RolloutCheck, RolloutStatus, S
 use super::draft::Draft;
 use super::progress::fatal_failure;
 use super::roles::stops_later;
+use super::update_outcome::is_paused_for_data;
 use super::updater::Updater;
 use super::view::Placed;
 use crate::reasons::{Blocker, Cause};
@@ -114,6 +115,7 @@ impl<'a> Updater<'_, 'a> {
             next.wanted = Wanted::Stop;
             next.history.ended = None;
         });
+        draft.require_pre_stop(copy);
     }
 
     /// Creates the container of a copy that so far has only its image. That waits for the same as a start: the
@@ -167,7 +169,11 @@ impl<'a> Updater<'_, 'a> {
         if starts_again {
             self.explain_another_start(copy, draft);
         }
+        let is_restart_command = self.service.restarted > copy.instance.basis.revision;
         draft.order(copy.host, copy.name, next);
+        if starts_again && is_restart_command {
+            draft.require_pre_stop(copy);
+        }
     }
 
     /// The copy already does what a new command asks for, so this only marks it as current.
@@ -258,6 +264,8 @@ impl<'a> Updater<'_, 'a> {
         if let Some(failure) = fatal_failure(self.view, self.name, self.service) {
             let blocker = if self.service.is_restoring {
                 Blocker::RollbackPaused(failure)
+            } else if is_paused_for_data(self.view, self.name, self.service) {
+                Blocker::PausedForData(failure)
             } else {
                 Blocker::UpdatePaused(failure)
             };

@@ -1,7 +1,7 @@
 //! Ends an update: it is complete, or it is rolled back. Both change the project's record.
 //!
 //! A failed service takes its whole release back, which is all that the same `up` has changed. [`why_kept`] has the
-//! exceptions.
+//! exceptions. No rollback starts an old image on data that a new one may have changed: the update pauses instead.
 //!
 //! A migration is a service that must finish before another one starts. It is never rolled back, and only `parallelism` of its
 //! `update_config` applies. It also keeps its new version if a service that waits for it does. If services other than migrations
@@ -26,9 +26,10 @@ use crate::reasons::Cause;
 pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
     let (services, revision) = (&view.project.services, view.project.revision);
     let mut changing = changing(view).into_iter().filter(|(_, service)| may_roll_back(service));
-    let Some((failed, why)) =
-        changing.find_map(|(name, service)| Some((name, fatal_failure(view, name, service)?)))
-    else {
+    let Some((failed, why)) = changing.find_map(|(name, service)| {
+        let why = fatal_failure(view, name, service)?;
+        (!meets_changed_data(view, name, service)).then_some((name, why))
+    }) else {
         return false;
     };
 
@@ -85,6 +86,58 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
 
 fn may_roll_back(service: &Service) -> bool {
     service.previous.is_some() && service.update.on_failure == OnFailure::Rollback
+}
+
+/// Whether only its data keeps a failed service from going back.
+pub(super) fn is_paused_for_data(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    may_roll_back(service) && meets_changed_data(view, name, service)
+}
+
+/// Whether the old image of a service would get data that a new image has had: its own, or that of another user of its volumes.
+fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    if !has_new_image(service) || !service.may_own_data() {
+        return false;
+    }
+
+    let mut all = view.project.services.iter();
+    all.any(|(other_name, other)| {
+        let shares_data = if other_name == name {
+            has_data(view, name, service)
+        } else {
+            !other.placement.volumes.is_disjoint(&service.placement.volumes)
+        };
+        shares_data && has_new_image(other) && has_left_previous(view, other_name, other)
+    })
+}
+
+fn has_new_image(service: &Service) -> bool {
+    service.previous.as_ref().is_some_and(|previous| previous.image.id != service.image.id)
+}
+
+/// Many images declare a volume that nothing ever writes to.
+fn has_data(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    let is_empty = |copy: &Placed<'_>| {
+        view.state.has_only_empty_volumes(service, copy.host, copy.instance, copy.report)
+    };
+    service.has_volumes()
+        || service.placement.home.is_some()
+        || !view.copies(name).iter().all(is_empty)
+}
+
+/// Whether a container of another version than the last good one was ordered to run. That may be the version of an earlier
+/// update, which has paused.
+fn has_left_previous(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    let Some(previous) = &service.previous else { return false };
+    view.copies(name).iter().any(|copy| {
+        // A container that has ended has no template.
+        let template = &copy.instance.spec.template;
+        let is_other = if template.is_empty() {
+            !view.is_outdated(copy.instance)
+        } else {
+            *template != previous.template
+        };
+        is_other && !copy.is_unstarted()
+    })
 }
 
 /// The services with an update. Each follows its dependencies, whose failure may be the cause of its own.
@@ -144,13 +197,14 @@ fn why_kept(
     match service.previous.as_deref() {
         _ if is_job && has_begun => Some(WhyKept::Migration),
         None => Some(WhyKept::NoEarlierVersion),
-        Some(_) if !has_begun => None,
+        Some(_) if !has_begun && !has_left_previous(view, name, service) => None,
         Some(_) if service.update.on_failure != OnFailure::Rollback => Some(WhyKept::Policy),
+        Some(_) if meets_changed_data(view, name, service) => Some(WhyKept::Data),
         Some(previous) => endangers_data(previous, service, culprit).then_some(WhyKept::Data),
     }
 }
 
-/// Whether the way back may lose data that the new version has written, or give it to a program that can't read it.
+/// Whether the way back may lose a volume or a replica that the new version has written to.
 fn endangers_data(old: &Service, new: &Service, culprit: &Service) -> bool {
     // A worker has the image or a volume of its application, and a database has neither.
     let is_same_application = new.image.id == culprit.image.id
@@ -158,9 +212,7 @@ fn endangers_data(old: &Service, new: &Service, culprit: &Service) -> bool {
     let has_new_data = new.replicas > old.replicas
         || !new.all_volumes().is_subset(&old.all_volumes())
         || !old.may_own_data();
-    new.may_own_data()
-        && (new.image.id != old.image.id || has_new_data)
-        && (!is_same_application || new.has_copy_volumes())
+    new.may_own_data() && has_new_data && (!is_same_application || new.has_copy_volumes())
 }
 
 fn note_kept(version: &mut Version, fates: &Fates<'_>) {

@@ -52,6 +52,7 @@ impl Updater<'_, '_> {
             credentials: service.credentials.clone(),
             is_singleton: service.is_singleton,
             restart: service.restart,
+            is_job: self.view.is_job(self.name),
             stop_seconds: service.stop_seconds,
             uses_standby: self
                 .view

@@ -11,6 +11,7 @@ use fleet_types::{Instance, OwnData, Project, Service, Standing, State, Wanted};
 use super::anonymous::needs_last_look;
 use super::gathering::Gathering;
 use super::removal::is_retirement_held_up;
+use super::safeguards::is_only_replica;
 use crate::fit::Rules;
 
 /// What all containers of a service should have.
@@ -171,6 +172,7 @@ impl<'a> PlanningView<'a> {
     pub(super) fn must_end_first(&self, leaving: &Placed<'_>, service: &Service) -> bool {
         leaving.instance.spec.is_singleton
             || !self.may_overlap(&leaving.instance.service, service)
+            || is_only_worker(leaving, service)
             || needs_last_look(self, leaving)
     }
 
@@ -222,9 +224,17 @@ impl<'a> PlanningView<'a> {
 
     /// Whether a container may be forgotten although its host has not reported its removal.
     pub(super) fn may_abandon(&self, placed: &Placed<'_>) -> bool {
-        let Placed { instance, standing, .. } = *placed;
-        matches!(standing, Standing::Lost | Standing::Removed)
-            && (!instance.spec.is_singleton || self.has_surely_stopped(placed))
+        matches!(placed.standing, Standing::Lost | Standing::Removed)
+            && (!self.awaits_fence(placed) || self.has_surely_stopped(placed))
+    }
+
+    /// Whether its host stops a container when the lease ends, and a replacement has to wait for that.
+    pub(super) fn awaits_fence(&self, placed: &Placed<'_>) -> bool {
+        let Placed { instance, report, .. } = *placed;
+        let is_replaced = !self.project.is_ending && self.is_wanted(placed);
+        let may_run = instance.history.has_run && instance.wanted != Wanted::Keep;
+        instance.spec.is_singleton
+            || instance.is_fenced && may_run && is_replaced && !report.listens()
     }
 
     /// Whether a singleton on a lost or removed host can no longer be running.
@@ -245,7 +255,7 @@ impl<'a> PlanningView<'a> {
             return None;
         }
 
-        // The data of a removed host is given up or restored below, however little it was.
+        // A removed host has no reports, so only the instance tells below whether it had data.
         let Placed { host, instance, report, standing, .. } = *placed;
         if standing != Standing::Removed
             && self.state.has_only_empty_volumes(service, host, instance, report)
@@ -264,12 +274,26 @@ impl<'a> PlanningView<'a> {
             Some(OwnData::Named) => {
                 is_removed && service.recreated > placed.instance.basis.revision
             }
-            Some(OwnData::Anonymous) => is_removed || self.state.discards_anonymous(placed.host),
-            None => is_removed,
+            Some(OwnData::Anonymous) | None if is_removed => {
+                let has_data = !instance.needed_anonymous.is_empty() || instance.has_luggage();
+                !has_data || service.recreated > instance.basis.revision
+            }
+            Some(OwnData::Anonymous) => self.state.discards_anonymous(placed.host),
+            None => false,
         };
         reason
             .filter(|_| !is_given_up && placed.instance.run.is_none() && (!is_new || is_taken_over))
     }
+}
+
+/// Whether a container is the only one of its service, and listens on no port. No client waits for its replacement, and two
+/// would do the same work twice.
+pub(super) fn is_only_worker(placed: &Placed<'_>, service: &Service) -> bool {
+    let Placed { instance, report, .. } = *placed;
+    // A replacement that has not begun to listen says nothing about the container that still serves.
+    let has_no_port =
+        report.phase.is_alive() && !report.listens() && instance.rollout.predecessor.is_none();
+    has_no_port && is_only_replica(service) && !service.policy().starts_first
 }
 
 /// Adds the target of a service after those of its dependencies.

@@ -87,6 +87,18 @@ pub(crate) enum Immovable<'a> {
     PinnedToUnfit(PinReason<'a>, UnfitHost<'a>),
     #[error("{0}")]
     NoHostFits(NoHostFits<'a>),
+    #[error(
+        "it has begun its work there, which must not run twice; if that host is really off, \"portolan compose up -d {0}\" \
+         starts it again elsewhere"
+    )]
+    JobBegun(&'a str),
+    #[error(
+        "it has neither a restart policy nor a port, so it may be a job that must not run twice; if that host is really off, \
+         \"portolan compose up -d {0}\" starts it again elsewhere. With a restart policy, it fails over by itself"
+    )]
+    MayBeJob(&'a str),
+    #[error("this only replica listens on no port, and may still run there")]
+    Worker,
     #[error("this singleton may still run there")]
     Singleton,
 }

@@ -20,6 +20,7 @@ mod rebalancing;
 mod releases;
 mod rollbacks;
 mod rules;
+mod safeguards;
 mod scaling;
 mod shared_volumes;
 mod slowdown;

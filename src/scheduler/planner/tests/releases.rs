@@ -61,7 +61,7 @@ fn database() -> Value {
 fn a_service_whose_own_update_is_complete_goes_back_unless_that_is_unsafe() {
     for (other, why) in [
         (json!({}), None),
-        (json!({"placement": {"volumes": ["data"]}}), None),
+        (json!({"placement": {"volumes": ["data"]}}), Some(WhyKept::Data)),
         (json!({"image": {"id": "db"}, "placement": {"volumes": ["data"]}}), None),
         (json!({"image": {"id": "db"}, "placement": {"volumes": ["data#"]}}), Some(WhyKept::Data)),
         (database(), Some(WhyKept::Data)),
@@ -109,7 +109,9 @@ fn a_database_never_goes_back_past_a_version_that_has_worked() {
     fleet.up(&release(1, &database()));
     begin(&mut fleet, &release(2, &database()));
     let converted = template(&fleet, "other");
-    fleet.submit(&Fleet::deployment(&release(3, &database())));
+    let mut third = release(3, &database());
+    third["other"]["image"]["id"] = json!("db:2");
+    fleet.submit(&Fleet::deployment(&third));
     fleet.fail("p-other-1");
     fleet.settle();
     assert_eq!(template(&fleet, "other"), converted);

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use fleet_types::volumes::view::users_of_lost;
 use fleet_types::volumes::{
     Intent, Kind, Step, Transfer, Update, VolumeChange, incoming_for, is_volume_name,
 };
 use fleet_types::{Standing, State, VolumeHost};
 
 use super::{conversion, copies, replicas};
-use crate::plan::{Cargo, check_host, companions, replicas_with, users};
+use crate::plan::{Cargo, check_host, companions, is_used, replicas_with, users};
 use fleet_commands::{Refusal, refuse};
 
 /// Maximum number of transfers under way, of the volumes of one, and of leftovers.
@@ -65,6 +66,9 @@ pub fn apply(
             return Ok((update, Some(transfer)));
         }
         VolumeChange::Forget(volume) => {
+            if give_up_lost_data(state, volume, &mut update) {
+                return Ok((update, None));
+            }
             return forget(state, volume, update).map(|update| (update, None));
         }
         VolumeChange::Refill(volume) | VolumeChange::Replace(volume) => {
@@ -233,7 +237,9 @@ fn begin_with_volumes(state: &State, intent: Intent, first: &str) -> Result<Tran
         (None, _) => locate(state, first)?,
     };
     let only = state.hosts.keys().next().filter(|_| state.hosts.len() == 1);
-    transfer.to = match (host.or_else(|| transfer.from.clone()).or(only.cloned()), &transfer.from) {
+    // A volume that its host has lost is restored there.
+    let usual = state.volumes.get(first).map(|record| &record.host).or(only).cloned();
+    transfer.to = match (host.or_else(|| transfer.from.clone()).or(usual), &transfer.from) {
         (_, None) if kind != Kind::Restore => {
             return Err(Refusal::NotFound(format!("no host has a volume {first}")));
         }
@@ -284,6 +290,8 @@ fn check_hosts(state: &State, transfer: &Transfer) -> Result {
                 refuse(format!(
                     "{from} has no volume {name}; move the volumes of one host at a time"
                 ))
+            } else if users_of_lost(state).contains_key(&(name.as_str(), from.as_str())) {
+                refuse(format!("{name} has older data than it has had; \"portolan status\" says what to do first"))
             } else if state.has_volume(to, name) {
                 refuse(format!(
                     "{to} has another {name}; \"volume rm --host {to} {name}\" deletes it"
@@ -332,6 +340,27 @@ fn with_companions(state: &State, volumes: &BTreeSet<String>, to: &str) -> BTree
     all
 }
 
+/// Lets the containers that wait for the data of a volume start with what their hosts have. Returns whether there are any.
+fn give_up_lost_data(state: &State, volume: &str, update: &mut Update) -> bool {
+    let waiting = users_of_lost(state).into_keys().filter(|(lost, _)| *lost == volume);
+    let hosts: Vec<_> = waiting.map(|(_, host)| host).collect();
+    for host in &hosts {
+        match state.volumes.get(volume).filter(|record| record.host == *host) {
+            // Without its record, a volume of the same name on another host could be chosen in its place.
+            Some(record) if state.has_volume(host, volume) => {
+                let unstamped = VolumeHost { stamp: None, ..record.clone() };
+                update.hosts.insert(volume.to_owned(), Some(unstamped));
+            }
+            Some(_) => drop(update.hosts.insert(volume.to_owned(), None)),
+            None => {
+                let of_host = update.transfers.forgotten.entry((*host).to_owned()).or_default();
+                of_host.insert(volume.to_owned());
+            }
+        }
+    }
+    !hosts.is_empty()
+}
+
 pub(super) fn forget(state: &State, volume: &str, mut update: Update) -> Result<Update> {
     check_volume(state, volume)?;
     check_standby(state, volume, None)?;
@@ -340,7 +369,12 @@ pub(super) fn forget(state: &State, volume: &str, mut update: Update) -> Result<
     };
     let is_same = state.hosts.get(host).is_some_and(|record| record.id == *id);
     if state.standing(host) == Standing::Up && is_same {
-        return refuse(format!("{host} is up; \"volume move\" takes {volume} to another host"));
+        if is_used(state, host, volume) && state.has_volume(host, volume) {
+            return refuse(format!("{host} is up; \"volume move\" takes {volume} to another host"));
+        }
+        // It was deleted on purpose. The host's list may still have it.
+        update.hosts.insert(volume.to_owned(), None);
+        return Ok(update);
     }
     // What a later host with the same name has is no old copy. The users get it, as that of any other host.
     if is_same || !state.has_volume(host, volume) {

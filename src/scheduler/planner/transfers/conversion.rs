@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use fleet_types::volumes::{Conversion, Transfer, Update};
-use fleet_types::{CopyData, Standing, State, VolumeHost, VolumePattern};
+use fleet_types::{Standing, State, VolumeHost, VolumePattern};
 
 use super::command::{check_volume, locate};
 use fleet_commands::{Refusal, refuse};
@@ -100,8 +100,7 @@ pub(super) fn write_end(state: &State, transfer: &Transfer, update: &mut Update)
         let recorded = state.volumes.get(source).map(|record| record.project.clone());
         let project = recorded.or_else(|| machine.volumes.get(source)?.clone()).unwrap_or_default();
         let host = transfer.to.clone();
-        let record =
-            VolumeHost { host, id: machine.id.clone(), project, data: CopyData::default() };
+        let record = VolumeHost { host, id: machine.id.clone(), project, ..VolumeHost::default() };
         update.hosts.insert(target.clone(), Some(record));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fleet_types::api::{Action, Decision};
 use fleet_types::volumes::{Kind, Step, Transfer, Update};
-use fleet_types::{Standing, State};
+use fleet_types::{Standing, State, VolumeHost};
 
 use super::command::placed;
 use super::conversion::write_end;
@@ -43,6 +43,10 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
             .collect();
     }
     update.transfers.leftovers.retain(|_, volumes| !volumes.is_empty());
+    update.transfers.forgotten.retain(|host, volumes| {
+        volumes.retain(|volume| is_needed(state, host, volume));
+        !volumes.is_empty()
+    });
     for (at, transfer) in
         state.transfers.list.iter().enumerate().filter(|(_, transfer)| transfer.is_open())
     {
@@ -74,6 +78,11 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
         if step == Step::Done && transfer.kind == Kind::Restore {
             note_restore(state, transfer, &mut update);
         }
+        if transfer.kind == Kind::Move && !transfer.converts()
+            || step == Step::Done && transfer.kind == Kind::Restore
+        {
+            forget_stamps(state, transfer, &mut update);
+        }
         let (name, host, reason) =
             (transfer.names(), transfer.to.clone(), TransferEvent(transfer, &step).to_string());
         let decision = Decision { action: Action::MoveVolume, name, host, reason: reason.into() };
@@ -85,6 +94,24 @@ pub fn advance(state: &State, facts: &Facts) -> Option<Update> {
         update.transfers.list[at].step = step;
     }
     (update.transfers != state.transfers).then_some(update)
+}
+
+/// Whether an instance on this host still names a volume among those with data.
+fn is_needed(state: &State, host: &str, volume: &str) -> bool {
+    let assignments = state.assignments.values().filter_map(|all| all.get(host));
+    let mut instances = assignments.flat_map(|assignment| assignment.instances.values());
+    instances.any(|instance| instance.volumes_with_data().any(|needed| needed == volume))
+}
+
+/// A stamp lies beside the data, and doesn't go with it to another folder or host.
+fn forget_stamps(state: &State, transfer: &Transfer, update: &mut Update) {
+    for name in &transfer.volumes {
+        let record = update.hosts.get(name).map_or(state.volumes.get(name), Option::as_ref);
+        if let Some(record) = record.filter(|record| record.stamp.is_some()) {
+            let unstamped = VolumeHost { stamp: None, ..record.clone() };
+            update.hosts.insert(name.clone(), Some(unstamped));
+        }
+    }
 }
 
 /// A restored volume is no longer empty. Its recorded host may be an earlier machine with the same name.

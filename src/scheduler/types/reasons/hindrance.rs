@@ -147,6 +147,11 @@ pub enum Blocker {
     OthersWait(Failure),
     #[error("{0}, so the update is paused")]
     UpdatePaused(Failure),
+    #[error(
+        "{0}, so the update is paused. It is not rolled back, because the new image may have changed the data. \
+         Fix it and repeat \"compose up\", or run \"compose rollback\" if the old image can read that data"
+    )]
+    PausedForData(Failure),
     #[error("{0}, so the rollback is paused")]
     RollbackPaused(Failure),
     #[error("another container still has the name {0}")]
@@ -198,6 +203,7 @@ impl Explanation for Blocker {
             Self::Failed(failure)
             | Self::OthersWait(failure)
             | Self::UpdatePaused(failure)
+            | Self::PausedForData(failure)
             | Self::RollbackPaused(failure) => failure.quoted_error(),
             _ => None,
         }

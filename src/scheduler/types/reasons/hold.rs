@@ -1,12 +1,13 @@
 //! Why a host has not carried out the order of a container yet.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::sentence::Explanation;
 
-/// What a container waits for on its host. None of these is an error, and each can end without a command.
+/// What a container waits for on its host. None of these is an error of the container, and the host notices when one ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
@@ -21,6 +22,26 @@ pub enum Hold {
          if it doesn't stop, the log of this host's agent says why"
     )]
     StrayContainer(String),
+    /// A volume has had data that this host no longer has.
+    #[error("{0}")]
+    LostData(LostData),
+    /// A container of another program writes to one of its volumes.
+    #[error(
+        "the container {container}, which Portolan did not start, writes to its volume {volume}; on that host, \
+         \"docker stop {container} && docker rm {container}\" removes that container, and keeps the volume"
+    )]
+    ForeignWriter {
+        /// The name of that container.
+        container: String,
+        /// The name of the volume.
+        volume: String,
+    },
+    /// The Engine answers, but not for this container. Its report is the last one that was known.
+    #[error(
+        "is in an unknown state, because \"docker inspect\" hangs for it; look for a frozen containerd-shim or a \
+         hanging mount on that host"
+    )]
+    Unresponsive,
     /// The data of `x-standby` is not open.
     #[error("{0}")]
     Data(DataHold),
@@ -57,13 +78,16 @@ pub enum Severity {
     Logged,
     /// The host holds back a start that it could make. `status` and the alerts report that too.
     Problem,
+    /// The host holds back a start until a user acts. Commands fail, as they do if the Engine refuses the start.
+    Refusal,
 }
 
 impl Hold {
     /// How the readers treat it.
     pub fn severity(&self) -> Severity {
         match self {
-            Self::LeaseEnding | Self::StrayContainer(_) => Severity::Problem,
+            Self::LostData(_) | Self::ForeignWriter { .. } => Severity::Refusal,
+            Self::LeaseEnding | Self::StrayContainer(_) | Self::Unresponsive => Severity::Problem,
             Self::Data(_) => Severity::Logged,
             Self::Template
             | Self::Image
@@ -83,6 +107,47 @@ impl Hold {
 impl Explanation for Hold {
     fn quoted_error(&self) -> Option<&str> {
         None
+    }
+}
+
+/// A volume that has had data, and that its host lacks or has with older data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostData {
+    /// Its name.
+    pub volume: String,
+    /// Its path in the container, if it is anonymous.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// Whether the host has a volume of this name.
+    pub is_older: bool,
+}
+
+impl fmt::Display for LostData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { volume, path, is_older } = self;
+        match path {
+            Some(path) => write!(f, "its anonymous volume at {path} ")?,
+            None => write!(f, "its volume {volume} ")?,
+        }
+        let (fate, result) = if *is_older {
+            (
+                "has older or other data than it has had, as after a boot from a disk image",
+                "this data",
+            )
+        } else {
+            ("is gone", "an empty volume")
+        };
+        write!(
+            f,
+            "{fate}. If Docker lacks its disk, bring that back. Otherwise \"portolan backup restore SERVICE\" "
+        )?;
+        if path.is_none() {
+            write!(f, "or \"portolan volume restore --replace {volume} FILE\" ")?;
+        }
+        write!(
+            f,
+            "restores the data, and \"portolan volume forget {volume}\" goes on with {result}"
+        )
     }
 }
 

@@ -42,6 +42,6 @@ mod tests;
 mod trouble;
 
 pub use hindrance::{Awaited, Blocker, DependencyFailure, Failure, NoPlace, Stuck};
-pub use hold::{Call, DataHold, Hold, Severity};
+pub use hold::{Call, DataHold, Hold, LostData, Severity};
 pub use sentence::{Explanation, Reason, Sentence};
 pub use trouble::{CheckFailure, Trouble};

@@ -53,6 +53,7 @@ fn the_reasons_of_the_planner_keep_their_names_and_sentences() {
         {"others_wait":{"unchecked":{"container":"c","trouble":{"error":"hush"}}}} => c can't start: hush, so the other replicas stay
         {"update_paused":{"order":{"container":"c","host":"h","trouble":{"error":"hush"}}}} => c on h can't start: hush, so the update
         {"rollback_paused":{"unchecked":{"container":"c","trouble":{"error":"hush"}}}} => c can't start: hush, so the rollback is paused
+        {"paused_for_data":{"unchecked":{"container":"c","trouble":{"error":"hush"}}}} => c can't start: hush, so the update is paused. It is not
         {"name_taken":"c"} => another container still has the name c
         {"held_back":"c"} => c can neither stay on its host nor leave it
         {"handover":{"container":"c","error":"e"}} => c stays the primary, because its handover has failed
@@ -71,6 +72,10 @@ fn the_reasons_of_a_host_keep_their_names_and_sentences() {
     assert_stored::<Hold>(
         r#""lease_ending" => waits until the servers renew the lease of this host
         {"stray_container":"c"} => waits until c has stopped
+        {"lost_data":{"volume":"v","is_older":false}} => its volume v is gone
+        {"lost_data":{"volume":"v","path":"/data","is_older":true}} => its anonymous volume at /data has older
+        {"foreign_writer":{"container":"c","volume":"v"}} => the container c, which Portolan did not start, writes to its volume v
+        "unresponsive" => is in an unknown state
         {"data":"fenced"} => waits for a quorum: this host has stopped the project
         {"data":"not_active"} => waits until this host is the active host of x-standby
         {"data":"closed"} => waits until the data of x-standby is ready on this host

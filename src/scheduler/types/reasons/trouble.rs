@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::hold::Severity;
 use super::sentence::Explanation;
 use crate::records::{Health, Instance, Phase, Report, Restart, Wanted};
 
@@ -30,6 +31,11 @@ impl Trouble {
     /// [diagnosis](crate::diagnosis) instead.
     pub fn of(instance: &Instance, report: &Report) -> Option<Self> {
         if report.order != instance.order && instance.wanted != Wanted::Keep {
+            let hold = report.hold.as_ref().and_then(|reason| reason.kind.as_ref());
+            if let Some(hold) = hold.filter(|hold| hold.severity() == Severity::Refusal) {
+                return Some(Self::Error(hold.to_string()));
+            }
+
             let is_stale = report.failed_order.is_some_and(|order| order != instance.order);
             return report
                 .error

@@ -77,6 +77,15 @@ pub struct Report {
     /// Whether it runs and is ready for requests: it is healthy, or has no health check and listens on a
     /// port. If its service has an address, the store has it among the ready copies by now.
     pub is_serving: bool,
+    /// Whether it has a health check, runs, and listens on no port. Without a health check, `is_serving` says that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_port: bool,
+    /// Whether it has exited, and only a command starts it again, as after `docker stop`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
+    /// The [stamps](crate::volumes::STAMP_FILE) of its volumes with data, by their names, while it runs.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub stamps: BTreeMap<String, u64>,
     /// Whether it listens on each of [`Spec::route_ports`](super::Spec::route_ports). `None` if it doesn't
     /// run, or if its host can't see its sockets.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,7 +112,7 @@ pub struct Report {
     /// The order that has failed with that error. Older agents don't report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_order: Option<u64>,
-    /// A `pre_stop` that has failed. The container was stopped all the same.
+    /// A `pre_stop` that has failed. See [`OrderOptions::needs_pre_stop`](super::OrderOptions::needs_pre_stop).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_hook: Option<FailedHook>,
     /// Whether the host lacks the image, and can't get it from a registry.
@@ -120,6 +129,20 @@ pub struct Report {
 }
 
 impl Report {
+    /// Whether it runs, and listens on a TCP port.
+    pub fn listens(&self) -> bool {
+        let has_port = if self.health.is_some() { !self.has_no_port } else { self.is_serving };
+        self.phase == Phase::Running && has_port
+    }
+
+    /// The volume that its host lacks, or has with older data.
+    pub fn lost_volume(&self) -> Option<&str> {
+        match self.hold.as_ref()?.kind.as_ref()? {
+            Hold::LostData(lost) => Some(&lost.volume),
+            _ => None,
+        }
+    }
+
     /// Whether it passes the check of `x-primary`.
     pub fn is_primary(&self) -> bool {
         matches!(self.role, Some(Role::Primary { .. }))
@@ -231,6 +254,9 @@ pub struct Progress {
     /// The first sets of [peers](crate::peers) that share a host, by their first service. Each has a sentence with the remedy.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub peers_together: BTreeMap<String, String>,
+    /// The services that should run and have no running container, each with the time since then, in seconds since 1970.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub down_since: BTreeMap<String, u64>,
     /// The services for which the leader still has something to do.
     pub busy_services: BTreeSet<String>,
     /// What the leader has failed to do, such as to copy an image. It keeps trying.

@@ -125,7 +125,8 @@ pub struct Loss {
     pub version: u64,
 }
 
-/// The host that has the data of a named volume.
+/// The host that has the data of a named volume. The record outlasts `down`, and says that the volume has had data, unless
+/// [`CopyData::is_empty`] is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeHost {
@@ -135,9 +136,12 @@ pub struct VolumeHost {
     pub id: String,
     /// The project whose `down -v` deletes it; empty for an external volume.
     pub project: String,
-    /// What it holds, if it is the volume of one copy.
+    /// What it holds.
     #[serde(skip_serializing_if = "CopyData::is_default")]
     pub data: CopyData,
+    /// The newest [stamp](crate::volumes::STAMP_FILE) that it is known to have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<u64>,
 }
 
 /// Processor time and memory.

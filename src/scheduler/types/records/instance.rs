@@ -11,7 +11,7 @@
 //!
 //! The parts exist only in the code. The stored form is one JSON object with the fields of all of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -64,9 +64,19 @@ pub struct Instance {
     /// clients, even if it passes the test of `x-primary`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_superseded: bool,
-    /// Those of its own volumes that have had data. If one is gone, its host must not create it anew.
+    /// Those of its named volumes that have had data. If one is gone, its host must not create it anew.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub needed_volumes: BTreeSet<String>,
+    /// The same for its anonymous volumes, by their paths in the container.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub needed_anonymous: BTreeMap<String, String>,
+    /// The newest [stamp](crate::volumes::STAMP_FILE) that each of these volumes is known to have, by its name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub stamps: BTreeMap<String, u64>,
+    /// Whether it is an only replica that another host could run. Unless it listens on a port, its host stops it
+    /// when the lease ends, as it stops a singleton.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_fenced: bool,
     /// Its anonymous volumes, from the begin of a move until it has a container again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub luggage: Option<Luggage>,
@@ -76,6 +86,11 @@ impl Instance {
     /// Whether it was meant for an earlier host than the one with this node id.
     pub fn is_of_other_machine(&self, id: &str) -> bool {
         self.host_id.as_ref().is_some_and(|own| own != id)
+    }
+
+    /// The names of all its volumes that have had data.
+    pub fn volumes_with_data(&self) -> impl Iterator<Item = &String> {
+        self.needed_volumes.iter().chain(self.needed_anonymous.values())
     }
 
     /// How far its rollout check is; `None` if it has none, or is not meant to run.
@@ -124,6 +139,7 @@ impl Wanted {
 /// How a host carries out an order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct OrderOptions {
     /// The name that the container had before its `container_name` changed. The host replaces the container
     /// with that name.
@@ -145,11 +161,15 @@ pub struct OrderOptions {
     /// For [`Wanted::Run`]: whether the steps of `pre_start` come before the start that this order asks for.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub runs_pre_start: bool,
+    /// For the commands that stop or restart it: whether it keeps running if its `pre_stop` fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_pre_stop: bool,
 }
 
 /// The settings of a service that a host needs for a container. A host can't read the project's record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent, and a stored format")]
 pub struct Spec {
     /// The id of the template.
     pub template: String,
@@ -170,6 +190,9 @@ pub struct Spec {
     /// Whether it has data with `x-standby`. The host creates and starts it only while that data is open there.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uses_standby: bool,
+    /// Whether another service waits for its end. Without a restart policy, it starts only once for each order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_job: bool,
 }
 
 /// The part of a container in an update, a move or a restart. It is empty at other times.

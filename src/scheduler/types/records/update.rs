@@ -25,6 +25,9 @@ pub struct Policy {
     pub failures_a_million: u32,
     /// Whether the old copy stops before the new one starts, even if both could run.
     pub stops_first: bool,
+    /// Whether the file says `order: start-first`, so that an only replica without a port starts first too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub starts_first: bool,
 }
 
 impl Default for Policy {
@@ -36,6 +39,7 @@ impl Default for Policy {
             on_failure: OnFailure::default(),
             failures_a_million: 0,
             stops_first: false,
+            starts_first: false,
         }
     }
 }
@@ -44,7 +48,7 @@ impl Default for Policy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
-    /// The version before it comes back. Without one, the update pauses.
+    /// The version before it comes back. The update pauses if there is none, or if a new image may have changed its data.
     #[default]
     Rollback,
     /// No other copy changes until the next command.

@@ -27,8 +27,8 @@ pub(crate) use anonymous::left_behind;
 pub use anonymous::{AnonymousVolume, Luggage, MovedReplica, left_behind_name, parked_name};
 pub use change::{Conversion, ConversionPlan, Intent, VolumeChange};
 pub use records::{
-    KEY, Kind, RENEWAL_INTERVAL, Step, Transfer, Transfers, Update, incoming_for, is_volume_name,
-    old_name,
+    KEY, Kind, RENEWAL_INTERVAL, STAMP_FILE, Step, Transfer, Transfers, Update, incoming_for,
+    is_volume_name, old_name,
 };
 pub(crate) use together::copies_together;
 pub(crate) use twins::twins;

@@ -17,6 +17,9 @@ pub const KEY: &str = "transfer/all";
 
 /// How often the command of a backup or a restore says that it is still there.
 pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+/// The file beside a volume's data that has its *stamp*: the time at which its host has last seen it in use, in seconds since
+/// 1970. The store keeps the newest stamp, so a volume with an older one or with none is not the one that was in use.
+pub const STAMP_FILE: &str = "portolan-stamp";
 /// Maximum number of transfers that have ended and are still listed.
 const ENDED_MAX: usize = 20;
 
@@ -28,6 +31,9 @@ pub struct Transfers {
     pub list: Vec<Transfer>,
     /// By host: the volumes of which it may have a copy that is out of date.
     pub leftovers: BTreeMap<String, BTreeSet<String>>,
+    /// By host: the volumes whose data an administrator has given up, while an instance there still needs it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub forgotten: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A move, a restore, or a backup for which the users stop.
@@ -218,6 +224,11 @@ impl Transfers {
     /// Whether a host's volume of this name, if it has one, is out of date.
     pub fn is_leftover(&self, host: &str, volume: &str) -> bool {
         self.leftovers.get(host).is_some_and(|volumes| volumes.contains(volume))
+    }
+
+    /// Whether the containers of a host may start without the data that this volume has had.
+    pub fn is_forgotten(&self, host: &str, volume: &str) -> bool {
+        self.forgotten.get(host).is_some_and(|volumes| volumes.contains(volume))
     }
 
     /// Notes that a host's copies of these volumes are out of date.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::anonymous::parked_name;
 use super::records::{Transfer, incoming_for};
+use crate::diagnosis::Placed;
 use crate::records::CopyData;
 use crate::state::{Standing, State};
 
@@ -31,6 +32,9 @@ pub struct VolumeView {
     /// Whether it is the volume of a copy that may have missed writes of the last primary.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_behind: bool,
+    /// Whether a container waits, because the host lacks this volume or has it with older data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
     /// The services that use it on this host, as `PROJECT/SERVICE`.
     pub users: BTreeSet<String>,
     /// The last transfer from or to this volume.
@@ -72,9 +76,29 @@ fn users_of_parked(state: &State) -> BTreeMap<(String, &String), BTreeSet<String
     users
 }
 
-/// Lists the named volumes of all hosts.
+/// The services whose containers wait for lost data, by the names of the volumes and their hosts.
+pub fn users_of_lost(state: &State) -> BTreeMap<(&str, &str), BTreeSet<String>> {
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for project in state.assignments.keys() {
+        for container in state.containers(project).filter(Placed::is_host_up) {
+            if let Some(volume) = container.report.lost_volume() {
+                let user = format!("{project}/{}", container.instance.service);
+                users.entry((volume, container.host)).or_default().insert(user);
+            }
+        }
+    }
+    users
+}
+
+/// Lists the named volumes of all hosts, and the anonymous ones that are lost.
 pub fn volumes(state: &State) -> Vec<VolumeView> {
-    let parked = users_of_parked(state);
+    let lost = users_of_lost(state);
+    let mut waiting = users_of_parked(state);
+    for ((volume, host), users) in &lost {
+        if let Some((host, _)) = state.hosts.get_key_value(*host) {
+            waiting.insert(((*volume).to_owned(), host), users.clone());
+        }
+    }
 
     // Each host has its own volume for a global service, and reaches that of a file server.
     let mut users = BTreeMap::<String, Vec<(String, bool)>>::new();
@@ -100,7 +124,7 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
         let users = users.get(name.as_str()).map_or(&[][..], Vec::as_slice);
         let is_recorded = state.volumes.get(name).is_some_and(|record| record.host == *host);
         let users = users.iter().filter(|(_, is_spread)| is_recorded || *is_spread);
-        let waiting = parked.get(&(name.clone(), host)).into_iter().flatten();
+        let waiting = waiting.get(&(name.clone(), host)).into_iter().flatten();
         let users: BTreeSet<_> = users.map(|(user, _)| user).chain(waiting).cloned().collect();
         let transfer = state.transfers.list.iter().rfind(|transfer| {
             transfer.volumes.contains(name)
@@ -131,11 +155,14 @@ pub fn volumes(state: &State) -> Vec<VolumeView> {
             is_newest: data.primary_term > 0 && data.comeback.is_none(),
             is_empty: data.is_empty,
             is_behind: data.is_behind || data.comeback.is_some(),
+            is_lost: lost.contains_key(&(name.as_str(), host.as_str())),
             users,
             transfer,
             backup,
             bytes: state.volume_bytes(host, name),
         }
     };
-    listed.chain(awaited).collect::<BTreeSet<_>>().into_iter().map(view).collect()
+    let gone = waiting.keys().map(|(name, host)| (name, *host));
+    let gone = gone.filter(|(name, host)| lost.contains_key(&(name.as_str(), host.as_str())));
+    listed.chain(awaited).chain(gone).collect::<BTreeSet<_>>().into_iter().map(view).collect()
 }

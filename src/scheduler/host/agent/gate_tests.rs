@@ -1,0 +1,196 @@
+//! No container runs on data that is missing or older than the store knows it, or beside a foreign writer. None is started or
+//! stopped against what its user or its hook has said.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::time;
+use client::Client;
+use fleet_types::reasons::{Hold, LostData};
+use fleet_types::template::{NamedVolume, Template};
+use fleet_types::{Assignment, Instance, Phase, Report, Restart, Wanted};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::hold_tests::Store;
+use super::link::{Desired, Observed};
+use super::reconcile::Reconciler;
+use crate::runtime::Runtime;
+use crate::simulated::{DiskImage, Engine, Program};
+
+const HOUR: Duration = Duration::from_hours(1);
+
+/// A host with the order to run the container `db` of the project `p`.
+struct Host {
+    engine: Engine,
+    template: Template,
+    instance: Instance,
+    lease: Duration,
+}
+
+impl Host {
+    fn new(program: &Program) -> Self {
+        let mut instance = Instance {
+            wanted: Wanted::Run,
+            order: 1,
+            incarnation: "a".into(),
+            ..Instance::default()
+        };
+        instance.spec.restart = program.restart;
+        let template = program.definition_with_mounts().template;
+        Self { engine: Engine::new("h1", Duration::ZERO), template, instance, lease: HOUR }
+    }
+
+    /// A host on which a container has run with the volume `data` and an anonymous one. The instance has what the leader records.
+    async fn with_data() -> Self {
+        let mut host = Self::new(&Program {
+            restart: Restart::Always,
+            volumes: ["data".to_owned()].into(),
+            anonymous: ["/own".to_owned()].into(),
+            ..Program::default()
+        });
+        let anonymous = host.run().await.anonymous["/own"].name.clone();
+        host.instance.needed_volumes.insert("data".to_owned());
+        host.instance.needed_anonymous.insert("/own".to_owned(), anonymous);
+        host
+    }
+
+    /// Runs a new agent for a minute, and returns its last report.
+    async fn run(&self) -> Report {
+        let instances = [("db".to_owned(), self.instance.clone())].into();
+        let assignment = Arc::new(Assignment { instances, ..Assignment::default() });
+        let desired = watch::Sender::new(Desired {
+            assignments: Some(Arc::new([("p".to_owned(), Some(assignment))].into())),
+            singletons_until: time::now() + self.lease,
+            earlier_statuses: None,
+        });
+        let observed = watch::Sender::new(Observed::default());
+        let store = Client::local(Store(Some(self.template.clone())));
+        let reconciler = Reconciler::new(Arc::new(self.engine.clone()), store);
+        tokio::select! {
+            () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
+            () = sleep(Duration::from_mins(1)) => {}
+        }
+        observed.borrow().statuses.as_ref().unwrap()["p"].reports["db"].clone()
+    }
+
+    /// Removes the container, as `docker rm -f` does.
+    async fn remove_container(&self) {
+        for (container, _) in self.engine.contents() {
+            self.engine.stop(&container.report.id, None).await.unwrap();
+            self.engine.remove(&container.report.id, false).await.unwrap();
+        }
+    }
+
+    fn boot_from(&self, disk: DiskImage) -> DiskImage {
+        let before = self.engine.swap_disk(disk);
+        self.engine.boot();
+        before
+    }
+}
+
+fn hold(report: &Report) -> Option<Hold> {
+    report.hold.clone()?.kind
+}
+
+fn lost(volume: &str, path: Option<&str>, is_older: bool) -> Hold {
+    Hold::LostData(LostData { volume: volume.to_owned(), path: path.map(str::to_owned), is_older })
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_volume_is_created_in_place_of_one_that_has_had_data() {
+    let mut host = Host::with_data().await;
+    let disk = host.boot_from(DiskImage::default());
+    assert_eq!(hold(&host.run().await), Some(lost("data", None, false)));
+    assert!(host.engine.volumes().is_empty() && host.engine.contents().is_empty());
+
+    host.boot_from(disk);
+    let report = host.run().await;
+    assert_eq!((hold(&report), report.phase), (None, Phase::Running));
+
+    host.remove_container().await;
+    let anonymous = host.instance.needed_anonymous["/own"].clone();
+    host.engine.delete_volumes(&[anonymous.clone()].into()).await.unwrap();
+    assert_eq!(hold(&host.run().await), Some(lost(&anonymous, Some("/own"), false)));
+
+    host.instance.needed_anonymous.clear();
+    assert_eq!(host.run().await.phase, Phase::Running, "the user has given it up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_was_removed_while_no_agent_ran_gets_its_anonymous_volume_again() {
+    let host = Host::with_data().await;
+    host.remove_container().await;
+    let report = host.run().await;
+    assert_eq!(report.phase, Phase::Running);
+    assert_eq!(report.anonymous["/own"].name, host.instance.needed_anonymous["/own"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_on_an_older_disk_is_stopped_and_its_volumes_get_no_new_stamp() {
+    let mut host = Host::with_data().await;
+    let older = host.engine.disk_image();
+    host.instance.stamps = host.run().await.stamps;
+    assert_eq!(host.instance.stamps.len(), 2);
+    host.instance.stamps.retain(|name, _| name == "data");
+
+    let newer = host.boot_from(older);
+    for _ in 0..2 {
+        let report = host.run().await;
+        assert_eq!((hold(&report), report.phase), (Some(lost("data", None, true)), Phase::Exited));
+        assert_eq!(Runtime::volumes(&host.engine)["data"].stamp, Some(0));
+    }
+
+    host.boot_from(newer);
+    let report = host.run().await;
+    assert_eq!((hold(&report), report.phase), (None, Phase::Running));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_container_starts_beside_a_foreign_writer_unless_the_volume_is_meant_for_sharing() {
+    for (is_external, project, waits) in [
+        (false, None, true),
+        (false, Some("other"), true),
+        (true, Some("p"), true),
+        (true, Some("other"), false),
+        (true, None, false),
+    ] {
+        let mut host =
+            Host::new(&Program { volumes: ["data".to_owned()].into(), ..Program::default() });
+        host.template
+            .volumes
+            .insert("data".to_owned(), NamedVolume { is_external, ..NamedVolume::default() });
+        host.engine.add_foreign_writer("data", "old-db", project);
+
+        let report = host.run().await;
+        let writer =
+            Hold::ForeignWriter { container: "old-db".to_owned(), volume: "data".to_owned() };
+        assert_eq!(hold(&report), waits.then_some(writer), "{is_external} {project:?}");
+        assert_eq!(report.phase == Phase::Running, !waits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_pre_stop_leaves_the_container_running_only_if_the_order_needs_the_hook() {
+    for (needs_pre_stop, expected) in [(true, Phase::Running), (false, Phase::Exited)] {
+        let mut host = Host::new(&Program { has_failing_hook: true, ..Program::default() });
+        host.run().await;
+        (host.instance.wanted, host.instance.order) = (Wanted::Stop, 2);
+        host.instance.options.needs_pre_stop = needs_pre_stop;
+
+        let report = host.run().await;
+        assert_eq!((report.phase, report.failed_hook.is_some()), (expected, needs_pre_stop));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_fenced_replica_without_a_port_stops_when_the_lease_ends() {
+    for (is_fenced, has_no_port, expected) in
+        [(true, true, Phase::Exited), (true, false, Phase::Running), (false, true, Phase::Running)]
+    {
+        let mut host =
+            Host::new(&Program { restart: Restart::Always, has_no_port, ..Program::default() });
+        (host.instance.is_fenced, host.lease) = (is_fenced, Duration::from_secs(30));
+        assert_eq!(host.run().await.phase, expected);
+    }
+}
