@@ -19,7 +19,9 @@ pub(crate) fn open_port(agent: &Agent) -> String {
 }
 
 pub(crate) async fn snapshot(address: &str, verb: &str, file: &str) -> String {
-    let (code, text) = command(&["snapshot", verb, file], &[("CONSUL_HTTP_ADDR", address)]).await;
+    let mut words = vec!["snapshot"];
+    words.extend(verb.split(' ').chain([file]));
+    let (code, text) = command(&words, &[("CONSUL_HTTP_ADDR", address)]).await;
     assert_eq!(code, 0, "{text}");
     text
 }
@@ -86,7 +88,7 @@ async fn only_a_full_backup_has_and_replaces_the_keyspaces() {
     snapshot(&admin, "save", &early).await;
     write(&server, "1").await;
     assert!(!snapshot(&admin, "save", &full).await.contains("etcd"));
-    assert!(snapshot(&open, "save", &consul).await.contains("etcd's API was left out"));
+    assert!(snapshot(&open, "save --partial", &consul).await.contains("etcd's API was left out"));
     assert_eq!(
         files_of(&full),
         ["meta.json", "state.bin", "etcd.bin", "etcd-v2.bin", "SHA256SUMS"]

@@ -28,7 +28,9 @@ async fn only_a_full_backup_has_and_replaces_the_tree() -> anyhow::Result<()> {
     client.create("/a/", b"", CreateMode::PersistentSequential).await?;
     client.create("/lock", b"", CreateMode::Ephemeral).await?;
     assert!(!snapshot(&admin, "save", &full).await.contains("ZooKeeper"));
-    assert!(snapshot(&open, "save", &consul).await.contains("ZooKeeper's API was left out"));
+    assert!(
+        snapshot(&open, "save --partial", &consul).await.contains("ZooKeeper's API was left out")
+    );
     assert_eq!(files_of(&full), ["meta.json", "state.bin", "zookeeper.bin", "SHA256SUMS"]);
     assert_eq!([files_of(&early).len(), files_of(&consul).len()], [3, 3]);
     assert!(snapshot(&admin, "inspect", &full).await.contains("\nzookeeper.bin "));

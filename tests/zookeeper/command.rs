@@ -108,7 +108,7 @@ async fn backups_move_a_tree_to_an_agent_and_back() -> anyhow::Result<()> {
         (admin_socket(agent), 1, 400, "damaged"),
         (admin_socket(agent), 0, 200, ""),
     ] {
-        snapshot(&source, "save", &file).await;
+        snapshot(&source, "save --partial", &file).await;
         let mut backup = fs::read(&file)?;
         backup.truncate(backup.len() - lost_bytes);
         let answer = of_server.put(format!("{url}?overwrite")).body(backup).send().await?;

@@ -108,18 +108,21 @@ fn the_data_of_42155b5() {
 
 /// The second host keeps the backups.
 #[test]
-fn the_data_of_2b8c2bd() {
-    stop_and_upgrade::<2>("2b8c2bd");
-}
-
-#[test]
-fn the_data_of_f7467d0() {
-    stop_and_upgrade::<2>("f7467d0");
-}
-
-#[test]
 fn the_data_of_f8a49e1() {
     stop_and_upgrade::<2>("f8a49e1");
+}
+
+/// The releases in between. `tests/released/protocols` opens their data directories in every run.
+mod before_release {
+    #[test]
+    fn the_data_of_2b8c2bd() {
+        super::stop_and_upgrade::<2>("2b8c2bd");
+    }
+
+    #[test]
+    fn the_data_of_f7467d0() {
+        super::stop_and_upgrade::<2>("f7467d0");
+    }
 }
 
 /// Boots a cluster that runs the release.
