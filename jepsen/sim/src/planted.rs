@@ -68,6 +68,10 @@ async fn find(search: &Search, bug: &Bug) -> anyhow::Result<Option<String>> {
         // Only one seed in ten tests each of these parts.
         return simulate(search, search.from..search.from + 10 * search.seeds, bug).await;
     }
+    if is_in_losses(bug) {
+        // Only one seed in twenty loses data.
+        return simulate(search, search.from..search.from + 20 * search.seeds, bug).await;
+    }
     if is_in_routines(bug) {
         // Only one seed in forty has the routines.
         return simulate(search, search.from..search.from + 40 * search.seeds, bug).await;
@@ -96,6 +100,10 @@ fn is_in_routines(bug: &Bug) -> bool {
     ["/newest.rs", "/start_order.rs", "/snapshots.rs"].iter().any(|file| bug.files.ends_with(file))
 }
 
+fn is_in_losses(bug: &Bug) -> bool {
+    ["/needed_volumes.rs", "/safeguards.rs"].iter().any(|file| bug.files.ends_with(file))
+}
+
 fn is_in_etcd(bug: &Bug) -> bool {
     bug.files.starts_with("src/protocols/etcd/")
 }
@@ -112,6 +120,7 @@ fn is_in_recovery(bug: &Bug) -> bool {
 async fn simulate(search: &Search, seeds: Range<u64>, bug: &Bug) -> anyhow::Result<Option<String>> {
     let seeds = seeds.filter(|seed| fleet::is_scheduler_seed(*seed) == is_in_scheduler(bug));
     let seeds = seeds.filter(|seed| fleet::is_routines_seed(*seed) == is_in_routines(bug));
+    let seeds = seeds.filter(|seed| fleet::is_losses_seed(*seed) == is_in_losses(bug));
     let seeds = seeds.filter(|seed| etcd::is_etcd_seed(*seed) == is_in_etcd(bug));
     let seeds = seeds.filter(|seed| zookeeper::is_zookeeper_seed(*seed) == is_in_zookeeper(bug));
     let seeds = seeds.filter(|seed| recovery::is_recovery_seed(*seed) == is_in_recovery(bug));

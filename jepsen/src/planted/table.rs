@@ -466,6 +466,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "some visitors can't connect",
         expected: &[Layer::Unit],
     },
+    Bug {
+        number: "B64",
+        description: "a host doesn't learn the newest stamp of a named volume",
+        files: "src/scheduler/planner/plan/needed_volumes.rs",
+        symptom: "a database runs on an older disk",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B65",
+        description: "the only replica of a worker is not fenced",
+        files: "src/scheduler/planner/plan/safeguards.rs",
+        symptom: "two workers run while a host is cut off",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ impl Features {
     /// `None` if the seed doesn't run the scheduler.
     pub(super) fn of(seed: u64) -> Option<Self> {
         match seed % 10 {
-            0 if is_standby_seed(seed) => Some(Self::NONE),
+            0 if is_standby_seed(seed) || is_losses_seed(seed) => Some(Self::NONE),
             4 => Some(COMBINATIONS[(seed / 10 % 4) as usize]),
             9 if is_routines_seed(seed) => Some(Self { routines: true, ..Self::NONE }),
             9 => Some(Self {
@@ -56,7 +56,7 @@ impl Features {
     }
 }
 
-/// One seed in five tests the scheduler, and so do those of the standby.
+/// One seed in five tests the scheduler, and so do those of the standby and of lost data.
 pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
     Features::of(seed).is_some()
 }
@@ -64,6 +64,11 @@ pub(crate) fn is_scheduler_seed(seed: u64) -> bool {
 /// One seed in twenty tests `x-standby`. The first 40 seeds are left to the planted bugs that they find.
 pub(crate) fn is_standby_seed(seed: u64) -> bool {
     seed > 40 && seed % 20 == 10
+}
+
+/// One seed in twenty takes data from hosts, and cuts them off during jobs.
+pub(crate) fn is_losses_seed(seed: u64) -> bool {
+    seed > 40 && seed.is_multiple_of(20)
 }
 
 /// One seed in forty tests the routines around a database.

@@ -7,8 +7,8 @@
 //!
 //! Some seeds have further `features`. Each of `autoscaling`, `copies`, `home`, `jobs` and `moves` has what drives its feature,
 //! and the oracle's rules for it. After the faults, such a seed fails unless its features work. `what_if` compares a
-//! forecast with the loss of a host. The seeds of `routines`, `silence` and `standby` have projects and rules of
-//! their own.
+//! forecast with the loss of a host. The seeds of `losses`, `routines`, `silence` and `standby` have projects and
+//! rules of their own.
 
 mod autoscaling;
 mod copies;
@@ -18,6 +18,7 @@ mod goal;
 mod home;
 mod jobs;
 mod link;
+mod losses;
 mod moves;
 mod operator;
 mod oracle;
@@ -32,5 +33,5 @@ mod tunnels;
 mod wall_clock;
 mod what_if;
 
-pub(crate) use features::{is_routines_seed, is_scheduler_seed, is_standby_seed};
+pub(crate) use features::{is_losses_seed, is_routines_seed, is_scheduler_seed, is_standby_seed};
 pub(crate) use scenario::{Findings, run, shape};

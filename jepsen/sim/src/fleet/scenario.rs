@@ -15,7 +15,9 @@ use tokio::time::{sleep, timeout};
 
 use super::autoscaling::Load;
 use super::faults::Faults;
-use super::features::{Features, is_routines_seed, is_silence_seed, is_standby_seed};
+use super::features::{
+    Features, is_losses_seed, is_routines_seed, is_silence_seed, is_standby_seed,
+};
 use super::goal::Goal;
 use super::home::HomeLoss;
 use super::link::{Link, Store};
@@ -26,7 +28,7 @@ use super::processes::{self, Engines, Host};
 use super::project::{HOME, JOB, MIGRATION, PROJECT, RING};
 use super::record::{SharedRecord, note_stored_ends};
 use super::tunnels::Tunnels;
-use super::{jobs, routines, silence, standby, wall_clock, what_if};
+use super::{jobs, losses, routines, silence, standby, wall_clock, what_if};
 use crate::check;
 use crate::nemesis::Nemesis;
 use crate::plan::{Fault, Plan};
@@ -67,6 +69,9 @@ pub(crate) async fn run(plan: &Plan, shared: &SharedState, nemesis: &mut Nemesis
         Store { shared: shared_state, record: Arc::clone(&record), tasks: Tasks::new(), tunnels };
     if is_routines_seed(plan.seed) {
         return Box::pin(routines::run(plan, &store, nemesis)).await;
+    }
+    if is_losses_seed(plan.seed) {
+        return Box::pin(losses::run(plan, &store, nemesis)).await;
     }
     if is_silence_seed(plan.seed) {
         return Box::pin(silence::run(plan, &store, nemesis)).await;

@@ -221,7 +221,7 @@ fn stall(host: &Host, time: Duration) {
 }
 
 /// Pauses before the next look, or fails with `otherwise` after the deadline.
-async fn wait(deadline: Instant, otherwise: &str) -> Result<(), String> {
+pub(super) async fn wait(deadline: Instant, otherwise: &str) -> Result<(), String> {
     sleep(POLL_INTERVAL).await;
     if time::now() < deadline { Ok(()) } else { Err(otherwise.to_owned()) }
 }

@@ -73,6 +73,15 @@ fn living_hosts_keep_their_containers_when_many_fall_silent() {
     assert!(outcome.contains(r#""wrong":[]"#) && outcome.contains("slow_steps"), "{outcome}");
 }
 
+#[test]
+fn nothing_runs_on_lost_data_or_twice() {
+    let outcome = run_seed(60);
+    assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
+    for feature in ["disks_lost", "disks_set_back", "_pruned", "jobs_cut_off"] {
+        assert!(outcome.contains(feature), "the seed has no {feature}");
+    }
+}
+
 /// In seed 810, a standby ends and another begins while the host with the lost writes is away.
 #[test]
 fn a_standby_keeps_its_promises_under_faults() {
