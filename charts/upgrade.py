@@ -116,6 +116,8 @@ def check_network_policy() -> None:
     reused = kubernetes.render({"networkPolicy": {"enabled": False, "dnsClients": None}})
     for port in ("http", "dns-udp"):
         expect(admitted(reused, port) == admitted(installed, port), f"an upgraded release admits others to {port}")
+    refusal = kubernetes.refusal({"networkPolicy": {"enabled": False, "dnsClients": clients}})
+    expect("networkPolicy.enabled=true" in refusal, "a list for DNS silently turns the policy of an upgraded release off")
 
 
 def check_secure_cluster() -> None:

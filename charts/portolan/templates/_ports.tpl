@@ -64,11 +64,13 @@ policy off. Such values lack `dnsClients`, and get the present defaults for both
 */}}
 {{- define "portolan.networkPolicy" -}}
 {{- $policy := deepCopy .Values.networkPolicy -}}
+{{- $namespace := dict "matchLabels" (dict "kubernetes.io/metadata.name" "kube-system") -}}
+{{- $coreDns := dict "namespaceSelector" $namespace "podSelector" (dict "matchLabels" (dict "k8s-app" "kube-dns")) -}}
 {{- if not (hasKey $policy "dnsClients") -}}
-  {{- $namespace := dict "matchLabels" (dict "kubernetes.io/metadata.name" "kube-system") -}}
-  {{- $coreDns := dict "namespaceSelector" $namespace "podSelector" (dict "matchLabels" (dict "k8s-app" "kube-dns")) -}}
   {{- $_ := set $policy "dnsClients" (list $coreDns) -}}
   {{- $_ := set $policy "enabled" true -}}
+{{- else if and (not $policy.enabled) (ne (toJson $policy.dnsClients) (toJson (list $coreDns))) -}}
+  {{- fail "networkPolicy.dnsClients has no effect without the policy. Set networkPolicy.enabled=true too, or remove that value." -}}
 {{- end -}}
 {{- toJson $policy -}}
 {{- end -}}
