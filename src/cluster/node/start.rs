@@ -178,12 +178,7 @@ impl Node {
         definitions.register(&core.agent, &local.data_dir).await?;
 
         let (client, networks, api_tasks) = (core.client.clone(), directory(&core), Tasks::new());
-        if let Some(is_encrypted) = config.secure.traffic
-            && config.server
-        {
-            let begin = super::secure::begin_traffic(networks.clone(), is_encrypted);
-            core.tasks.spawn_until_shutdown(begin);
-        }
+        choose_traffic(local, &core);
         let (leave, leave_requests) = mpsc::channel(LEAVES_WAITING_MAX);
         let (reload, reload_requests) = mpsc::channel(RELOADS_WAITING_MAX);
         let backends = Backends {
@@ -243,6 +238,14 @@ impl Node {
             data_dir: local.data_dir.clone(),
             certificates: local.certificates.clone(),
         })
+    }
+}
+
+/// Lets a server store what the option `secure.traffic` says.
+fn choose_traffic(local: &LocalNode, core: &Core) {
+    if let Some(is_encrypted) = local.config.secure.traffic.filter(|_| local.config.server) {
+        core.tasks
+            .spawn_until_shutdown(super::secure::begin_traffic(directory(core), is_encrypted));
     }
 }
 

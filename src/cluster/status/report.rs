@@ -131,13 +131,8 @@ impl Report {
         } else {
             (problems_of_networks(api).await, datacenters::read(api, &members).await)
         };
-        let is_traffic_undecided = agent.identity.is_some()
-            && !leader.is_empty()
-            && !is_guest
-            && !api
-                .json("internal/network-encryption", &[("or-declined", "")])
-                .await
-                .unwrap_or(true);
+        let may_choose = agent.identity.is_some() && !leader.is_empty() && !is_guest;
+        let is_traffic_undecided = may_choose && !is_traffic_decided(api).await;
         let may_deploy = agent.identity.is_some() || agent.debug_config["DevMode"] == true;
         let (of_projects, Summary { deployments, backups, standbys, warnings, .. }) =
             if may_deploy && !leader.is_empty() {
@@ -180,6 +175,11 @@ impl Report {
             runs_scripts: agent.debug_config["EnableRemoteScriptChecks"] == true,
         })
     }
+}
+
+/// Whether the traffic between hosts is encrypted, or a user has declined that. An agent that doesn't say so raises no doubt.
+async fn is_traffic_decided(api: &impl Source) -> bool {
+    api.json("internal/network-encryption", &[("or-declined", "")]).await.unwrap_or(true)
 }
 
 /// The number of services, the checks that don't pass, and the nodes.

@@ -38,6 +38,8 @@ pub struct LostService {
     pub parts: BTreeSet<Part>,
     /// The kind of data that its lost copy had for itself.
     pub own_data: Option<OwnData>,
+    /// Whether a lost replica had content in anonymous volumes that no backup covers.
+    pub had_anonymous_data: bool,
     /// The paths of that machine which it only reads.
     pub read_paths: BTreeSet<String>,
     /// Its volumes that are bound to a folder, and so have no data of their own.
@@ -128,6 +130,13 @@ fn lost_service(
     let of_copy = of_copy.filter(|_| !service.has_copy_volumes() || service.replicas <= 1);
     let own_data =
         of_copy.as_ref().map(|_| service.placement.stays_for.unwrap_or(OwnData::Anonymous));
+    let had_anonymous_data = own_data == Some(OwnData::Anonymous)
+        && state.containers(project).any(|placed| {
+            let copy = placed.instance;
+            copy.service == name
+                && !copy.needed_anonymous.is_empty()
+                && of_copy.as_ref().is_some_and(|machine| machine.name == placed.host)
+        });
     let bound = template
         .volumes
         .iter()
@@ -155,6 +164,7 @@ fn lost_service(
         copy,
         parts,
         own_data,
+        had_anonymous_data,
         read_paths: read.map(|(path, _)| path.to_owned()).collect(),
         bound_volumes: bound.map(|(name, _)| name.clone()).collect(),
     })

@@ -265,6 +265,9 @@ impl<'a> Recovery<'a> {
                 if is_whole && (is_bound || lost.own_data == Some(OwnData::Named)) {
                     (service.recreated, service.restored_on) =
                         (project.revision, Some(to.name.clone()));
+                } else if is_whole && lost.had_anonymous_data && !lost.parts.is_empty() {
+                    // It goes on with what was restored.
+                    service.recreated = project.revision;
                 } else if !is_whole && gets_home {
                     // Nothing else would keep it from starting with empty folders.
                     service.goal = Goal::Stopped;
@@ -303,6 +306,9 @@ impl<'a> Recovery<'a> {
                     "waits"
                 };
                 Some(format!("no backup has {lacking}, so it {fate}"))
+            } else if lost.had_anonymous_data && lost.parts.is_empty() {
+                let advice = "\"up --force-recreate\" starts it without them";
+                Some(format!("no backup has its anonymous volumes, so it waits; {advice}"))
             } else if host.is_none() && !self.loss.homes.is_empty() {
                 Some("it waits for \"portolan compose home\"".to_owned())
             } else {
@@ -409,6 +415,31 @@ mod tests {
     }
 
     #[test]
+    fn a_service_whose_anonymous_data_has_no_backup_is_named_as_waiting() {
+        for has_data in [true, false] {
+            let mut fleet = Fleet::new(2);
+            fleet.up(
+                &json!({"cache": {"placement": {"stays": "a volume", "stays_for": "anonymous"}}}),
+            );
+            let state = &mut fleet.state;
+            state.hosts.remove("h1");
+            let on_h1 = state.assignments.get_mut("p").unwrap().get_mut("h1").unwrap();
+            for instance in on_h1.instances.values_mut().filter(|_| has_data) {
+                instance.needed_anonymous.insert("/data".to_owned(), "v".to_owned());
+            }
+
+            let all = losses(state, |_, _| Some(Template::default()));
+            let host = Ok::<_, std::fmt::Error>(Machine::named(state, "h2"));
+            let outcome = Recovery::new(&all[0], &BTreeMap::new()).outcome(&host);
+            let waits = outcome
+                .iter()
+                .filter_map(|own| own.problem.as_ref())
+                .any(|why| why.contains("--force-recreate"));
+            assert_eq!(waits, has_data);
+        }
+    }
+
+    #[test]
     fn each_volume_comes_from_its_newest_backup_whichever_service_has_made_it() {
         let of_volumes = |service: &str, time, names: &[&str]| Saved {
             service: service.to_owned(),
@@ -432,6 +463,7 @@ mod tests {
             copy: None,
             parts: saved.parts.iter().map(|(part, _)| part.clone()).collect(),
             own_data: None,
+            had_anonymous_data: false,
             read_paths: BTreeSet::new(),
             bound_volumes: BTreeSet::new(),
         };

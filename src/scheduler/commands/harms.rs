@@ -133,10 +133,10 @@ impl Comparison<'_, '_> {
             }
             if running.template != restored.template {
                 let present = self.template(running).deliveries;
-                for file in &self.template(restored).deliveries {
-                    if present.iter().any(|own| has_other_credentials(own, file)) {
-                        harms.add(Harm::OlderCredentials, &file.name, name);
-                    }
+                let mut older = self.template(restored).deliveries;
+                older.retain(|file| present.iter().any(|own| has_other_credentials(own, file)));
+                for file in &older {
+                    harms.add(Harm::OlderCredentials, &file.name, name);
                 }
             }
         }

@@ -151,12 +151,13 @@ fn detail(Difference { what, before, after, .. }: &Difference) -> Option<String>
     Some(text.chars().take(DETAIL_CHARS_MAX).collect())
 }
 
-fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Settings {
+/// The settings whose values may be shown.
+fn open_settings(service: &Service) -> [(&'static str, String); 12] {
     let list = |all: Vec<String>| all.join(", ");
     let id: String =
         service.image.id.trim_start_matches("sha256:").chars().take(ID_DIGITS).collect();
     let Service { placement, reach, routes, .. } = service;
-    let open = [
+    [
         ("image", service.image.name.clone()),
         ("image id", id),
         (
@@ -178,7 +179,12 @@ fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Se
         ("x-store", if service.uses_store { "true".to_owned() } else { String::new() }),
         ("balanced ports", if reach.balances_ports { "on".to_owned() } else { String::new() }),
         ("schedule", service.cron.iter().map(|cron| cron.schedule.as_str()).collect()),
-    ];
+    ]
+}
+
+fn settings<'a>(service: &Service, blob: &dyn Fn(&str) -> Option<&'a Raw>) -> Settings {
+    let Service { placement, reach, routes, .. } = service;
+    let open = open_settings(service);
     let mut all: Settings =
         open.into_iter().map(|(what, value)| (what.to_owned(), (value, true))).collect();
     // Several fields may come from one key of the Compose file.

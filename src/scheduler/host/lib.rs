@@ -39,7 +39,7 @@ pub use host_data::files::FileKeeper;
 pub use host_data::saved_logs::LogKeeper;
 pub use host_data::volumes;
 pub use runtime::{
-    Container, Containers, Creation, FoundVolume, Inventory, ReplacedContainer, Runtime,
+    Container, Containers, Creation, Fenced, FoundVolume, Inventory, ReplacedContainer, Runtime,
     RuntimeError, Volumes,
 };
 pub use standby::Standbys;

@@ -79,6 +79,9 @@ pub(crate) fn by_project(containers: impl IntoIterator<Item = Container>) -> Con
     all.into_iter().map(|(project, list)| (project.into(), list.into())).collect()
 }
 
+/// The names of the [fenced](fleet_types::Instance::is_fenced) instances, by project.
+pub type Fenced = BTreeMap<String, BTreeSet<String>>;
+
 /// All volumes of an engine by their names, also the anonymous ones.
 pub type Volumes = BTreeMap<String, FoundVolume>;
 
@@ -159,6 +162,15 @@ pub trait Runtime: Send + Sync + 'static {
         &self,
         volumes: BTreeSet<String>,
         stamp: u64,
+    ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// What [`Self::remember_fenced`] has stored last, also for an earlier agent.
+    fn remembered_fenced(&self) -> Fenced;
+
+    /// Stores which instances are fenced, for an agent that starts while the host is cut off.
+    fn remember_fenced(
+        &self,
+        fenced: Fenced,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
     /// Whether a restore has left anonymous volumes for the next container of a replica.

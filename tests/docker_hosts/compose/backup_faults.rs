@@ -13,7 +13,7 @@ services:
     environment: {POSTGRES_HOST_AUTH_METHOD: trust, PGUSER: postgres, PGHOST: localhost}
     healthcheck: {test: psql -c 'SELECT 1', interval: 1s, timeout: 20s, start_period: 2m}
     volumes: ['data:/var/lib/postgresql/data']
-    deploy: {placement: {constraints: [node.hostname==h2]}}
+    deploy: {placement: {constraints: [node.labels.db==yes]}}
     #x-backup: {max_pause: 2m}
 volumes: {data: {}}
 ";
@@ -36,6 +36,7 @@ fn a_backup_of_a_full_disk_passes_its_test_until_it_is_damaged() {
     let target = hosts.folder().join("target").display().to_string();
     let pg = Project::new(h1, "pg", YAML);
     pg.fails("portolan backup target set /srv/nas", &["h2 doesn't share this folder"]);
+    pg.shell("portolan node label h2 db=yes");
     pg.shell(&format!(
         "portolan backup target set {target}; compose up -d --wait; compose exec -T db pgbench -iq"
     ));
@@ -46,6 +47,7 @@ fn a_backup_of_a_full_disk_passes_its_test_until_it_is_damaged() {
     ));
 
     back_up_under_load(&pg, h2);
+    pg.shell("portolan node label h1 db=yes");
     let probe = "psql -Atc \"SELECT count(*) > 0 FROM pgbench_history\" | grep t && du -m /var/lib/postgresql/data/sparse | grep -w ^1";
     assert!(
         pg.shell(&format!("portolan backup test -command '{probe}' db"))

@@ -203,7 +203,11 @@ impl Story<'_> {
     fn two_volumes_become_one(&self) {
         self.in_copy(2, "echo third >/data/row");
         self.app.write("compose.yaml", SINGLE);
-        self.app.shell("PLACE=node.hostname!=none compose up -d --convert");
+        let convert = "PLACE=node.hostname!=none compose up -d --convert";
+        self.app.fails(convert, &["--accept x-backup"]);
+        self.in_copy(2, "true");
+
+        self.app.shell(&format!("{convert} --accept x-backup"));
         assert_eq!(self.server.run("docker exec app-db-1 cat /data/row").stdout, "third");
     }
 }

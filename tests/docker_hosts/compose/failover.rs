@@ -95,7 +95,9 @@ fn the_copies_of_a_dead_host_run_elsewhere_and_it_gets_its_share_back() {
         } else {
             rest[0].run("portolan node rebalance off");
             come_back(victim);
-            victim.wait_for_success("[ -z \"$(docker ps -aq)\" ]", seconds(30));
+            let are_kept =
+                "[ -z \"$(docker ps -q)\" ] && [ $(docker ps -aq -f name=.replaced- | wc -l) = 3 ]";
+            victim.wait_for_success(are_kept, seconds(30));
         }
     }
 }
@@ -154,7 +156,8 @@ fn a_deployment_outlives_its_leader_and_a_singleton_never_runs_twice() {
         "without a quorum, other containers are left alone"
     );
     route("del");
-    owner.wait_for_success("[ -z \"$(docker ps -aq --filter name=single-one)\" ]", seconds(60));
+    owner
+        .wait_for_success("docker ps -af status=exited | grep single-one-1.replaced-", seconds(60));
     wait_for_cluster(owner, 3, 3);
     lose_the_leader_during_up(&hosts);
 }

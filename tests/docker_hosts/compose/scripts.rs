@@ -277,7 +277,7 @@ networks: {default: {labels: {size: '${SIZE:-1}'}}}";
     );
     project.shell("compose start");
     project.fails("cd /; compose -p stays down", &["Nothing was removed"]);
-    project.shell("compose down");
+    project.shell("compose exec -T web true; compose kill; compose down");
 
     // The host keeps trying to start this one.
     let yaml = "services: {web: {image: 'box:1', command: /none, volumes: [./steps:/steps], pre_start: [{command: [sh, -c, 'echo step >>/steps/all']}]}}";

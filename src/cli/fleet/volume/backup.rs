@@ -145,15 +145,8 @@ impl Backup {
         let remote = client.host(&host);
         let found =
             interruptible(async { Ok(remote.inspect(name, Bar::is_visible()).await?) }).await?;
-        if let Some(user) = found.running.first()
-            && !self.stop
-            && !found.pauses_users
-        {
-            bail!(
-                "{} runs with {name}, and the agent of {} is too old to pause it; upgrade it, or pass --stop",
-                shown(user),
-                shown(&host)
-            );
+        if !self.stop && !found.pauses_users {
+            refuse_running_users(name, &host, found.running.first())?;
         }
         let is_compressed = Path::new(file).extension().is_some_and(|it| it == "gz" || it == "tgz");
         let out = destination.out.clone();
@@ -204,6 +197,16 @@ impl Backup {
             None => Ok(()),
         }
     }
+}
+
+/// An agent that can't pause the users of a volume would write a torn archive.
+fn refuse_running_users(name: &str, host: &str, user: Option<&String>) -> Result<()> {
+    let Some(user) = user else { return Ok(()) };
+    bail!(
+        "{} runs with {name}, and the agent of {} is too old to pause it; upgrade it, or pass --stop",
+        shown(user),
+        shown(host)
+    )
 }
 
 fn write(archive: impl io::BufRead, mut out: Lagging, is_compressed: bool) -> io::Result<()> {

@@ -180,7 +180,13 @@ impl Forget {
     pub(super) async fn run(&self, name: &str, console: &mut Console<'_>) -> Result<()> {
         let client = Client::open(&self.target)?;
         let mut lost = client.volumes().await?;
-        lost.retain(|volume| volume.name == name && volume.is_lost);
+        lost.retain(|volume| volume.name == name);
+        if lost.is_empty() {
+            // The list lacks the record of a volume that was deleted while no service used it.
+            client.change(&VolumeChange::Forget(name.to_owned())).await?;
+            return console.print(format_args!("Forgot {name}."));
+        }
+        lost.retain(|volume| volume.is_lost);
         if !lost.is_empty() {
             return self.give_up(&client, name, &lost, console).await;
         }
@@ -198,7 +204,9 @@ impl Forget {
         }
         if !self.yes && !volume.is_host_up {
             confirm("Forget the data?", console)?;
-        } else if !self.yes {
+        } else if !self.yes
+            && client.fleet.connect(&volume.host).await?.inspect_volume(name).await.is_ok()
+        {
             bail!("{host} is up; \"portolan volume move\" takes {name} to another host");
         }
         client.change(&VolumeChange::Forget(name.to_owned())).await?;

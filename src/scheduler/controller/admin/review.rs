@@ -68,10 +68,12 @@ impl<'a> Command<'a> {
         let Some(consent) = &self.sender.consent else { return Ok(Vec::new()) };
         let memory: ImageMemory =
             decoded(self.records.get(&format!("{}{}", keys::PINNED, self.project)))?;
-        let none = Project::default();
+        // In the dry run of a conversion, the state already lacks the services that it removes.
+        let before: Project =
+            decoded(self.records.get(&format!("{}{}", keys::PROJECT, self.project)))?;
         let comparison = Comparison {
             change: self.change,
-            before: self.state.projects.get(self.project).unwrap_or(&none),
+            before: &before,
             removed: &memory.removed,
             after: &changed.project,
             stored: &self.secrets_of(self.project),

@@ -140,7 +140,9 @@ fn write_changes(path: &Path, present: &Tree, new: &Tree, objects: &Path) -> io:
             return file.sync_all();
         }
         _ => {
-            return Err(io::Error::other("a file can't take the place of a folder, or the reverse"));
+            return Err(io::Error::other(
+                "a file can't take the place of a folder, or the reverse",
+            ));
         }
     }
 

@@ -10,7 +10,7 @@ use fleet_types::reasons::{Hold, LostData};
 use fleet_types::template::{NamedVolume, Template};
 use fleet_types::{Assignment, Instance, Phase, Report, Restart, Wanted};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::hold_tests::Store;
 use super::link::{Desired, Observed};
@@ -193,4 +193,21 @@ async fn only_a_fenced_replica_without_a_port_stops_when_the_lease_ends() {
         (host.instance.is_fenced, host.lease) = (is_fenced, Duration::from_secs(30));
         assert_eq!(host.run().await.phase, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_reaches_no_server_stops_the_worker_that_the_last_one_knew_as_fenced() {
+    let mut host =
+        Host::new(&Program { restart: Restart::Always, has_no_port: true, ..Program::default() });
+    host.instance.is_fenced = true;
+    assert_eq!(host.run().await.phase, Phase::Running);
+
+    let singletons_until = time::now() + Duration::from_secs(10);
+    let desired =
+        watch::Sender::new(Desired { assignments: None, singletons_until, earlier_statuses: None });
+    let observed = watch::Sender::new(Observed::default());
+    let reconciler = Reconciler::new(Arc::new(host.engine.clone()), Client::local(Store(None)));
+    let running = Box::pin(reconciler.run(desired.subscribe(), &observed));
+    assert!(timeout(Duration::from_secs(15), running).await.is_err(), "it never ends");
+    assert_eq!(host.engine.contents()[0].0.report.phase, Phase::Exited);
 }

@@ -3,7 +3,7 @@
 //! `link` talks to the store: it holds the host's lease, reads the assignments and writes the reports.
 //! `reconcile` compares them with the Engine, `steps` decides the next thing to do for one container, and
 //! `images` and `work` do it. `rollout_check` says whether a new container works. That
-//! decision follows from the order and from what the Engine has, so the host keeps no file, and an agent
+//! decision follows from the order and from what the Engine has, so the host keeps no progress, and an agent
 //! that was killed at any moment goes on where it was.
 //!
 //! An order that is not carried out has an error or a [`Hold`](fleet_types::reasons::Hold) in its report. `Reconciler::advance` chooses
@@ -15,9 +15,10 @@
 //! `data_gate` keeps containers from starting on empty or older data, and `replaced` removes those that a failover has left here.
 //!
 //! Without the store, the containers are left alone. Only singletons and [fenced](fleet_types::Instance::is_fenced) replicas are
-//! stopped then.
+//! stopped then, and `fence_note` remembers the latter for the next agent.
 
 mod data_gate;
+mod fence_note;
 mod former;
 #[cfg(test)]
 mod gate_tests;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::link::{Assignments, Statuses};
 use super::route_ports::RoutePorts;
-use crate::runtime::{Container, Containers};
+use crate::runtime::{Container, Containers, Fenced};
 
 /// What is remembered of a project between two comparisons.
 #[derive(Default)]
@@ -56,6 +56,20 @@ pub(super) struct Projects {
 }
 
 impl Projects {
+    /// Begins with the instances that the last agent knew as fenced.
+    pub(super) fn with_fenced(fenced: &Fenced) -> Self {
+        let mut projects = Self::default();
+        for (name, instances) in fenced {
+            projects.get(name).fenced.clone_from(instances);
+        }
+        projects
+    }
+
+    pub(super) fn fenced(&self) -> Fenced {
+        let all = self.all.iter().filter(|(_, project)| !project.fenced.is_empty());
+        all.map(|(name, project)| ((**name).to_owned(), project.fenced.clone())).collect()
+    }
+
     /// Returns a project, and adds it if it is new.
     pub(super) fn get(&mut self, name: &str) -> &mut Project {
         self.all.entry(name.into()).or_default()

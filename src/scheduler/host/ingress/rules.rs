@@ -208,7 +208,7 @@ fn authenticate(users: &Users) -> Value {
 
 /// A service could log the password, or use it at another route with the same users. It gets only the user's name.
 fn hide_password() -> [Value; 2] {
-    let request = json!({ "set": { "X-Forwarded-User": ["{http.auth.user.id}"] } });
+    let request = json!({ "set": { (super::setup::USER_HEADER): ["{http.auth.user.id}"] } });
     [remove_credentials(), always(&json!({ "handler": "headers", "request": request }))]
 }
 

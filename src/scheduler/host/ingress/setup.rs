@@ -91,11 +91,17 @@ impl Setup {
     }
 }
 
+/// The header in which a service gets the user of `basic_auth`.
+pub(super) const USER_HEADER: &str = "X-Forwarded-User";
+
 /// A service can't tell through which of its routes a request has come. So its open routes lose these headers too.
 fn identity_headers(entry: &Entry) -> BTreeMap<String, BTreeSet<String>> {
     let routes = || entry.routes.iter().filter(|route| route.is_valid());
     let mut by_target = BTreeMap::<_, BTreeSet<_>>::new();
     for route in routes() {
+        if route.options.users.is_some() {
+            by_target.entry(&route.target).or_default().insert(USER_HEADER.to_owned());
+        }
         if let Some(login) = &route.options.forward_auth {
             // The login service itself may need this one. It is replaced after its answer.
             let names = login.headers.iter().filter(|name| *name != "Authorization");
@@ -191,6 +197,27 @@ mod tests {
         assert_eq!(id(80, false), id(81, false));
         assert_ne!(id(80, true), id(80, false));
         assert_eq!(id(80, true), id(81, true));
+    }
+
+    #[test]
+    fn no_route_to_a_service_with_a_password_passes_a_visitors_user_header() {
+        let route = |host: &str, target: &str, users: Option<&str>| Route {
+            host: host.to_owned(),
+            network: "n".to_owned(),
+            target: target.to_owned(),
+            port: 80,
+            options: RouteOptions { users: users.map(str::to_owned), ..RouteOptions::default() },
+            ..Route::default()
+        };
+        let routes = vec![
+            route("admin.b", "web.n", Some("id")),
+            route("open.b", "web.n", None),
+            route("other.b", "blog.n", None),
+        ];
+        let headers = identity_headers(&Entry { routes, ..Entry::default() });
+        let sites =
+            ["admin.b", "open.b"].map(|host| (file_name(host), [USER_HEADER.to_owned()].into()));
+        assert_eq!(headers, sites.into());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::machine::{DiskImage, Machine, Run};
 use super::program::Program;
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, FoundVolume, Inventory, Runtime, RuntimeError, Volumes,
+    Container, Containers, Creation, Fenced, FoundVolume, Inventory, Runtime, RuntimeError, Volumes,
 };
 
 type Result<T> = std::result::Result<T, RuntimeError>;
@@ -207,6 +207,16 @@ impl Runtime for Engine {
             )
         });
         Arc::new(all.collect())
+    }
+
+    fn remembered_fenced(&self) -> Fenced {
+        self.machine.lock().fenced.clone()
+    }
+
+    async fn remember_fenced(&self, fenced: Fenced) -> Result<()> {
+        self.read(|_| ())?;
+        self.machine.lock().fenced = fenced;
+        Ok(())
     }
 
     async fn stamp(&self, volumes: BTreeSet<String>, stamp: u64) -> Result<()> {

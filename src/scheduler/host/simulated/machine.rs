@@ -12,7 +12,7 @@ use super::pool::{Files, Pool};
 use super::program::Program;
 use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
 use crate::Candidates;
-use crate::runtime::{Container, Containers, Creation, RuntimeError, by_project};
+use crate::runtime::{Container, Containers, Creation, Fenced, RuntimeError, by_project};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -91,6 +91,7 @@ pub(super) struct Machine {
     /// The ids of the containers whose present run an order has begun, and of those that shall hand their role over.
     pub ordered: BTreeSet<String>,
     pub handovers: BTreeSet<String>,
+    pub fenced: Fenced,
     held: BTreeMap<String, Held>,
     /// The containers of `held`, in the order of their ids. Each change keeps this and `next_event` current, because a
     /// thousand hosts share the processors of one test.

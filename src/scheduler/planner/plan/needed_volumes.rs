@@ -32,7 +32,7 @@ pub(super) fn lacks_volume(view: &PlanningView<'_>, copy: &Placed<'_>) -> bool {
 }
 
 /// Adds what the hosts report to the records of the volumes.
-pub(super) fn note_use<'a>(view: &PlanningView<'a>, draft: &mut Draft<'_>) {
+pub(super) fn note_use(view: &PlanningView<'_>, draft: &mut Draft<'_>) {
     for (name, service) in &view.project.services {
         if service.is_global || !service.has_volumes() {
             continue;

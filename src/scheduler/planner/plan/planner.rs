@@ -66,6 +66,15 @@ pub(super) fn plan_all<'a>(
     projects.map(plan_one).collect()
 }
 
+/// Makes the first correction of the records that is due. The plan does nothing else then.
+fn corrects_records<'a>(view: &PlanningView<'a>, draft: &mut Draft<'a>) -> bool {
+    !view.project.is_ending
+        && (note_machines(view, draft)
+            || failed_stops::take_back(view, draft)
+            || roll_back(view, draft)
+            || undo_failed_moves(view, draft))
+}
+
 fn plan_project<'a>(
     view: &PlanningView<'a>,
     loads: &mut Loads<'a>,
@@ -73,15 +82,7 @@ fn plan_project<'a>(
     round: &mut Round<'a>,
     draft: &mut Draft<'a>,
 ) {
-    if anonymous::follow(view, draft) {
-        return;
-    }
-    if !view.project.is_ending
-        && (note_machines(view, draft)
-            || failed_stops::take_back(view, draft)
-            || roll_back(view, draft)
-            || undo_failed_moves(view, draft))
-    {
+    if anonymous::follow(view, draft) || corrects_records(view, draft) {
         return;
     }
     let gone = finish_removals(view, draft);

@@ -36,7 +36,10 @@ pub(super) fn update<'a>(
             let is_tied = pins.get(instance.service.as_str()).is_some_and(|pin| pin.is_fixed);
             // A host that is down would not learn of a change.
             let is_fenced = if view.state.standing(host) == Standing::Up {
-                !is_tied && needs_fence(view, host, service, instance)
+                // A replica that has listened is not stopped if it restarts while there is no quorum.
+                let stored = view.copy(&instance.service, instance.number);
+                let listens = stored.is_some_and(|copy| copy.host == host && copy.report.listens());
+                !is_tied && !listens && needs_fence(view, host, service, instance)
             } else {
                 instance.is_fenced
             };

@@ -67,6 +67,7 @@ fn forget_gives_up_only_data_that_is_lost() {
     let older = LostData { volume: "data".to_owned(), path: None, is_older: true };
     let report = fleet.report(APP);
     *report = Report {
+        order: 0,
         phase: Phase::Exited,
         hold: Some(Reason::of(Hold::LostData(older))),
         stamps: [].into(),
@@ -114,6 +115,7 @@ fn an_only_replica_without_a_port_is_not_replaced_while_it_may_run() {
         let mut fleet = fleet(&app);
         fleet.report(APP).has_no_port = has_no_port;
         fleet.settle();
+        assert_eq!(instance(&fleet, APP).is_fenced, stays == [true, false], "{app} {has_no_port}");
         for (seconds, stays) in [8, 3600].into_iter().zip(stays) {
             fleet.cut(&["h1"], seconds);
             assert_eq!(fleet.hosts("app") == "h1", stays, "{app} {has_no_port} after {seconds} s");

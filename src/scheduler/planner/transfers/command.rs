@@ -66,10 +66,8 @@ pub fn apply(
             return Ok((update, Some(transfer)));
         }
         VolumeChange::Forget(volume) => {
-            if give_up_lost_data(state, volume, &mut update) {
-                return Ok((update, None));
-            }
-            return forget(state, volume, update).map(|update| (update, None));
+            let is_lost = give_up_lost_data(state, volume, &mut update);
+            return Ok((if is_lost { update } else { forget(state, volume, update)? }, None));
         }
         VolumeChange::Refill(volume) | VolumeChange::Replace(volume) => {
             let replaces = matches!(change, VolumeChange::Replace(_));
