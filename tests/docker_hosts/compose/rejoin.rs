@@ -53,7 +53,7 @@ pub(super) fn no_container_runs_unseen(old: &Project<'_>, h2: &Host) {
     let left = old.wait_for(&format!("{left} | grep ."), seconds(90)).stdout;
     let read = |volume: &str| h2.run(&format!("docker run --rm -v {volume}:/v box:1 cat /v/row"));
     assert_eq!(read(&left).stdout, "job");
-    old.wait_for("compose up -d --wait", seconds(90));
+    old.wait_for("compose up -d --wait --force-recreate", seconds(90));
     assert_eq!(
         [running(&[h2], "site"), running(&[h2], "queue")],
         [["old-site-1"], ["old-queue-1"]]

@@ -291,7 +291,7 @@ fn follow_client_settings_and_kill(host: &Host) {
         "{COMMON}
 x-hanging: &hanging {{network_mode: none, restart: always, pre_stop: [{{command: [sh, -c, 'touch /hook; sleep 1000']}}]}}
 services:
-  plain: {{<<: [*all, *hanging]}}
+  plain: {{deploy: {{update_config: {{order: start-first}}}}, <<: [*all, *hanging]}}
   single: {{<<: [*all, *far, *hanging], x-singleton: true}}"
     );
     let prelude = format!("{PRELUDE}\nexport DOCKER_CONFIG=$PWD");

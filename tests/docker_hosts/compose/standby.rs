@@ -250,7 +250,7 @@ impl<'a> Story<'a> {
         assert_eq!(self.stored(), rows);
         self.assert_files("moved");
         self.active().run(
-            "[ $(docker volume inspect -f '{{len .Options}}' app_rows) = 0 ] && ! mountpoint /srv/app/uploads",
+            "[ $(docker volume inspect -f '{{.Options}}' app_rows) = 'map[size:0]' ] && ! mountpoint /srv/app/uploads",
         );
     }
 }

@@ -6,29 +6,24 @@
 //!
 //! | module | what it decides |
 //! |---|---|
-//! | `planner` | the entrance: [`plan`] |
+//! | `planner`, `dry_run` | the entrance: [`plan`]; all steps of a change, for `--dry-run` |
 //! | `view`, `draft` | a project as it is; the plan that grows |
-//! | `pins` | which services stay together, and the host to which their data binds them |
-//! | `copy_pins` | the same for a copy that has volumes of its own |
+//! | `pins`, `copy_pins` | which services stay together, and the host to which their data binds them; the same for one copy |
 //! | `roles` | that a primary changes last, and hands its role over first |
 //! | `newest`, `start_order` | which copy has the newest data; that the others start after it |
 //! | `safeguards`, `needed_volumes` | which containers their hosts fence; that none starts on empty or older data |
 //! | `failed_stops`, `downtime` | what follows from a failed `pre_stop`; since when a service has been down |
 //! | `loads`, `choose` | what is taken of each host; the best of the hosts that [`fit`](crate::fit) |
-//! | `gathering` | the host on which a project stays together |
+//! | `gathering`, `identity` | the host on which a project stays together; which machines have its data from an earlier release |
 //! | `peers`, `peers_together` | different hosts for the members of one cluster; the warning if they share one |
-//! | `identity` | which machines have the data of a project from an earlier release |
-//! | `dependencies` | whether the dependencies of a service let it start |
-//! | `service`, `global` | the containers that a service gets and loses |
+//! | `service`, `global`, `dependencies` | the containers that a service gets and loses; whether its dependencies let it start |
 //! | `update`, `replace`, `updater` | the next order of a container that stays on its host |
 //! | `progress`, `update_outcome` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
-//! | `removal` | containers that leave, and the end of a project |
+//! | `removal`, `losses` | containers that leave, and the end of a project; when a host counts as gone |
 //! | `volumes` | which services stop while a volume is moved, restored or backed up |
 //! | `anonymous`, `moved_replicas` | how a replica with anonymous volumes leaves its host; which ones a move takes along |
 //! | `standby`, `standby_delay` | the same for a conversion or a planned move of `x-standby` |
-//! | `losses` | when a host counts as gone |
-//! | `dry_run` | all steps of a change, for `--dry-run` |
 
 mod anonymous;
 mod choose;
