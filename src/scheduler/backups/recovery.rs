@@ -430,7 +430,7 @@ mod tests {
 
             let all = losses(state, |_, _| Some(Template::default()));
             let host = Ok::<_, std::fmt::Error>(Machine::named(state, "h2"));
-            let outcome = Recovery::new(&all[0], &BTreeMap::new()).outcome(&host);
+            let outcome = Recovery::new(all.last().unwrap(), &BTreeMap::new()).outcome(&host);
             let waits = outcome
                 .iter()
                 .filter_map(|own| own.problem.as_ref())

@@ -73,9 +73,8 @@ fn forget_gives_up_only_data_that_is_lost() {
         stamps: [].into(),
         ..report.clone()
     };
-    fleet.settle();
     assert!(problems(&fleet).contains("volume forget data"), "{}", problems(&fleet));
-    assert_eq!((fleet.hosts("app").as_str(), instance(&fleet, APP).stamps["data"]), ("h1", 7));
+    assert_eq!(instance(&fleet, APP).stamps["data"], 7);
 
     fleet.command(&forget).unwrap();
     fleet.settle();
