@@ -1,4 +1,4 @@
-//! Warns if a project takes over the volumes of another one, and lacks its secrets (pure).
+//! Notices that a project takes over the volumes of another one, and lacks its secrets (pure).
 //!
 //! Secrets belong to the name of a project. A renamed project can keep its volumes, but the password that a database has in
 //! its volume stays with the old name, and `.env` would silently take its place.
@@ -8,17 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::State;
 use fleet_types::api::Deployment;
 use fleet_types::deployed_secrets::without_line_end;
+use fleet_types::harms::{Harm, Harms};
 use fleet_types::secrets::Secrets;
 
 /// A sentence for each project whose volumes the deployment uses, and whose secrets `project` lacks.
 ///
 /// The first deployment with a volume names all such secrets. Later ones name only those that a service asks for, and only
-/// while the other project is down, because two running projects may share a volume for good.
+/// while the other project is down, because two running projects may share a volume for good. In the first deployment, a secret
+/// that a service asks for is a harm too.
 pub fn left_secret_warnings(
     state: &State,
     project: &str,
     deployment: &Deployment,
     secrets_of: &dyn Fn(&str) -> Secrets,
+    harms: &mut Harms,
 ) -> Vec<String> {
     let mut by_owner = BTreeMap::<&str, BTreeSet<&str>>::new();
     for volume in deployment.volumes.keys() {
@@ -47,6 +50,10 @@ pub fn left_secret_warnings(
         });
         if left.is_empty() {
             continue;
+        }
+
+        for name in left.keys().filter(|name| is_first && asks_for(deployment, name)) {
+            harms.add(Harm::LeftSecret, name, owner);
         }
 
         let volumes = Vec::from_iter(volumes).join(", ");
@@ -81,8 +88,8 @@ mod tests {
     use super::*;
     use fleet_types::{Host, VolumeHost};
 
-    /// The secrets that `store` is told of when it deploys the volume `data` of `shop`.
-    fn named(running: &[&str], own: &Value, is_recorded: bool) -> String {
+    /// The secrets that `store` is told of when it deploys the volume `data` of `shop`, and those for which it is refused.
+    fn named(running: &[&str], own: &Value, is_recorded: bool) -> (String, String) {
         let mut state = State::default();
         if is_recorded {
             let record = VolumeHost { project: "shop".to_owned(), ..VolumeHost::default() };
@@ -104,26 +111,36 @@ mod tests {
             let secrets = if project == "shop" { &of_shop } else { own };
             serde_json::from_value(json!({ "secrets": secrets })).unwrap()
         };
-        assert_eq!(left_secret_warnings(&state, "shop", &deployment, &secrets_of), [""; 0]);
+        let mut harms = Harms::default();
+        assert_eq!(
+            left_secret_warnings(&state, "shop", &deployment, &secrets_of, &mut harms),
+            [""; 0]
+        );
 
-        let warning = left_secret_warnings(&state, "store", &deployment, &secrets_of).concat();
-        warning.split([':', '.']).nth(1).unwrap_or_default().trim().to_owned()
+        let warning =
+            left_secret_warnings(&state, "store", &deployment, &secrets_of, &mut harms).concat();
+        let refused: Vec<_> = harms.names().map(|(_, name)| name).collect();
+        (warning.split([':', '.']).nth(1).unwrap_or_default().trim().to_owned(), refused.concat())
     }
 
     #[test]
     fn secrets_that_stay_with_the_former_project_of_a_volume_are_named() {
         let copied = json!({"PASSWORD": {"value": "YQ=="}, "TOKEN": {}});
         let other = json!({"PASSWORD": {"value": "Yg=="}, "TOKEN": {}});
-        for (case, running, own, expected) in [
-            ("renamed", &[][..], &json!({}), "PASSWORD, TOKEN"),
-            ("copied", &[], &copied, ""),
-            ("generated anew", &[], &other, "PASSWORD"),
-            ("the next up", &["store"], &json!({}), "PASSWORD"),
-            ("rotated since", &["store"], &other, ""),
-            ("shared for good", &["shop", "store"], &json!({}), ""),
+        for (case, running, own, warned, refused) in [
+            ("renamed", &[][..], &json!({}), "PASSWORD, TOKEN", "PASSWORD"),
+            ("copied", &[], &copied, "", ""),
+            ("generated anew", &[], &other, "PASSWORD", "PASSWORD"),
+            ("the next up", &["store"], &json!({}), "PASSWORD", ""),
+            ("rotated since", &["store"], &other, "", ""),
+            ("shared for good", &["shop", "store"], &json!({}), "", ""),
         ] {
             for is_recorded in [true, false] {
-                assert_eq!(named(running, own, is_recorded), expected, "{case}");
+                assert_eq!(
+                    named(running, own, is_recorded),
+                    (warned.into(), refused.into()),
+                    "{case}"
+                );
             }
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! A snapshot has no volumes. Its records would describe disks that have changed since: another copy may lead, and
 //! the data may have another host or another name. So a project with such data stays as it is, unless the restore
-//! changes nothing for its replicating services. `x-store` and the records of volumes always stay.
+//! changes nothing for its replicating services. So does a project that the snapshot lacks, because its containers would be
+//! removed. `x-store` and the records of volumes always stay.
 //!
 //! The command names the projects that stay. A new cluster that has never had a project takes all of the snapshot.
 
@@ -26,7 +27,7 @@ pub fn kept(present: &State, saved: &State) -> Kept {
     let projects: BTreeSet<_> = known
         .chain(present.standbys.keys())
         .chain(saved.projects.keys())
-        .filter(|name| has_gone_on(present, saved, name))
+        .filter(|name| is_newer(present, saved, name) || has_gone_on(present, saved, name))
         .cloned()
         .collect();
 
@@ -53,6 +54,10 @@ pub fn kept(present: &State, saved: &State) -> Kept {
 
     let of_scheduler = names.iter().map(|name| keys::full(name));
     Kept { projects, keys: of_scheduler.chain([project_store::ALL.to_owned()]).collect() }
+}
+
+fn is_newer(present: &State, saved: &State, name: &str) -> bool {
+    present.projects.contains_key(name) && !saved.projects.contains_key(name)
 }
 
 /// Whether the records of the snapshot could lead a project to older data than it has.

@@ -26,6 +26,8 @@ pub enum Harm {
     LostSecret,
     /// A service gets a secret that was stored for the `env_file` of another one.
     ForeignSecret,
+    /// A project takes over the volumes of another one, without its value of a secret.
+    LeftSecret,
     /// A rollback brings back an older value of a secret.
     OlderSecret,
     /// A rollback brings back an older certificate, file with secrets, or list of users.
@@ -64,6 +66,9 @@ impl Harm {
             Self::ForeignSecret => {
                 "these secrets were stored for an env_file, and would reach a service that doesn't read it"
             }
+            Self::LeftSecret => {
+                "this project would use the volumes of another one, without that project's value of these secrets"
+            }
             Self::OlderSecret => "these secrets would go back to an older value",
             Self::OlderCredentials => {
                 "these certificates, files with secrets or lists of users would go back to an older version"
@@ -100,6 +105,9 @@ impl Harm {
                  under that service's environment"
             }
             Self::ForeignSecret => "If the service has its own value, rename one of the variables",
+            Self::LeftSecret => {
+                "If the data needs them, run \"portolan secret cp --from OTHER_PROJECT\" in this folder"
+            }
             Self::OlderSecret | Self::OlderCredentials => {
                 "To keep the present ones, deploy the older files with \"up\""
             }

@@ -91,7 +91,8 @@ fn rename(bank: &Project<'_>) {
     let prelude = "export COMPOSE_PROJECT_NAME=store";
     let store = Project { prelude, ..bank.clone() };
     let advice = "portolan secret cp --from bank --to store";
-    let plan = store.shell("compose up -d --dry-run");
+    store.fails("compose up -d", &["APP_PASSWORD (bank)", "portolan secret cp --from"]);
+    let plan = store.shell("compose up -d --dry-run --accept APP_PASSWORD,APP_USER,DB_PASSWORD");
     assert!(
         plan.contains("APP_PASSWORD, APP_USER, DB_PASSWORD") && plan.contains(advice),
         "{plan:?}"

@@ -14,11 +14,14 @@ use cli_base::console::{Console, DONE};
 use cli_base::target::Target;
 use config::read_duration;
 use reqwest::Method;
+use snapshot::{Meta, inspect};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 const FOLDER: &str = "/var/lib/portolan/snapshots";
 const SUFFIX: &str = ".snap";
+/// What begins the name of a snapshot that the schedule never deletes.
+const KEPT_PREFIX: &str = "kept-";
 /// The pause after a failure, such as while the server starts.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// A snapshot that takes longer is given up, so that it doesn't block all later ones.
@@ -89,7 +92,7 @@ impl Schedule {
         let newest_seconds = newest.as_ref().map(|saved| saved.seconds);
         sleep(time_until_due(newest_seconds, self.every, wall_seconds())).await;
 
-        let last_bytes = newest.and_then(|saved| fs::metadata(saved.path).ok());
+        let last_bytes = newest.as_ref().and_then(|saved| fs::metadata(&saved.path).ok());
         let needed = RESERVE_BYTES + last_bytes.map_or(0, |metadata| metadata.len());
         let free = base::capacity::free_disk(&self.dir).unwrap_or(u64::MAX);
         ensure!(free >= needed, "{} has less than {} MiB free", self.dir.display(), needed >> 20);
@@ -97,14 +100,20 @@ impl Schedule {
         // Even after the clock was set back, the new file has to be the newest, or it would be deleted first.
         let seconds = wall_seconds().max(newest_seconds.map_or(0, |seconds| seconds + 1));
         let file = self.dir.join(self.file_name(seconds));
-        timeout(SAVE_TIMEOUT, self.save(&file)).await??;
+        let meta = timeout(SAVE_TIMEOUT, self.save(&file)).await??;
+        if let Some(before) = newest
+            && let Some(kept) = keep_if_ahead(&before.path, &meta)?
+        {
+            console
+                .print(format_args!("The cluster has gone back, so {} is kept", kept.display()))?;
+        }
         console.print(format_args!("Saved and verified {}", file.display()))
     }
 
-    async fn save(&self, file: &Path) -> Result<()> {
+    async fn save(&self, file: &Path) -> Result<Meta> {
         let answer = self.target.open()?.open(Method::GET, "snapshot", &[], Vec::new()).await?;
         let answer = cli_consul::expect_snapshot(answer).await?;
-        cli_consul::write_snapshot(answer, file).await.map(drop)
+        cli_consul::write_snapshot(answer, file).await
     }
 
     /// A colon in a name is unusable on some file systems.
@@ -145,6 +154,21 @@ impl Schedule {
         }
         Ok(())
     }
+}
+
+/// Takes the snapshot `before` out of the rotation if it is ahead of the next one, and returns its new path. The servers have
+/// started empty then, and it may be all that is left of their data.
+fn keep_if_ahead(before: &Path, next: &Meta) -> Result<Option<PathBuf>> {
+    // A damaged file is not worth keeping.
+    let Ok(meta) = inspect(File::open(before)?) else { return Ok(None) };
+    if meta.term <= next.term && meta.index <= next.index {
+        return Ok(None);
+    }
+
+    let name = before.file_name().unwrap_or_default().display();
+    let kept = before.with_file_name(format!("{KEPT_PREFIX}{name}"));
+    fs::rename(before, &kept).with_context(|| before.display().to_string())?;
+    Ok(Some(kept))
 }
 
 /// The time until the next snapshot. A file from the future delays it by one period at most.
@@ -206,6 +230,24 @@ mod tests {
         let every = Duration::from_secs(100);
         for (newest, wait) in [(None, 0), (Some(0), 0), (Some(970), 70), (Some(9000), 100)] {
             assert_eq!(time_until_due(newest, every, 1000).as_secs(), wait, "{newest:?}");
+        }
+    }
+
+    #[test]
+    fn a_snapshot_is_kept_if_the_next_one_is_behind_it() {
+        let archive = snapshot::testing::valid(b"state");
+        let own = inspect(archive.as_slice()).unwrap();
+        for (term, index, expected) in [
+            (own.term, own.index, "s_1.snap"),
+            (own.term + 1, own.index + 1, "s_1.snap"),
+            (own.term, own.index - 1, "kept-s_1.snap"),
+            (own.term - 1, own.index + 1, "kept-s_1.snap"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let before = dir.path().join("s_1.snap");
+            fs::write(&before, &archive).unwrap();
+            keep_if_ahead(&before, &Meta { term, index, ..own.clone() }).unwrap();
+            assert_eq!(file_names(dir.path()).unwrap(), [expected], "{term} {index}");
         }
     }
 

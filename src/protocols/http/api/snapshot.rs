@@ -243,7 +243,7 @@ fn warning_about(spared: &Spared) -> Option<String> {
     }
     let names: Vec<_> = spared.projects.iter().take(NAMES_MAX).map(String::as_str).collect();
     Some(format!(
-        "These projects stay as they are, because their volumes are newer than the snapshot: {}{}",
+        "These projects stay as they are, because they or their volumes are newer than the snapshot: {}{}",
         names.join(", "),
         if spared.projects.len() > NAMES_MAX { ", and others" } else { "" }
     ))

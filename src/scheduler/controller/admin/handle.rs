@@ -311,7 +311,7 @@ impl Admin {
             accepted.revision = changed.project.revision;
             accepted.warnings = standby.warnings;
             accepted.warnings.extend(command.check_harms(&changed)?);
-            accepted.warnings.extend(command.review_secrets(&mut changed));
+            command.review_secrets(&mut changed);
             if let Change::Up(deployment) = change {
                 command.review_deployment(deployment, &changed, &mut accepted)?;
                 accepted.templates =

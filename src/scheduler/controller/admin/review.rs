@@ -6,6 +6,7 @@ use client::{Raw, Record as _, Stored};
 use fleet_commands::{Changed, Comparison, left_secret_warnings, proxy_warnings};
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::deployed_secrets::note_older_secrets;
+use fleet_types::harms::Harms;
 use fleet_types::images::ImageMemory;
 use fleet_types::secrets::Secrets;
 use fleet_types::{Project, State, keys};
@@ -81,10 +82,23 @@ impl<'a> Command<'a> {
         };
 
         let is_guard_off = self.state.options.guards_variables == Some(false);
-        let harms = comparison.harms();
-        harms
+        let mut harms = comparison.harms();
+        let left = self.left_secrets(&mut harms);
+        let confirmed = harms
             .check(|harm, name| consent.covers(name) || is_guard_off && harm.concerns_variables())
-            .or_else(|open| refuse(open.to_string()))
+            .or_else(|open| refuse(open.to_string()))?;
+        Ok([confirmed, left].concat())
+    }
+
+    /// The warnings about the secrets that stay behind with another project. A confined sender learns nothing about those.
+    fn left_secrets(&self, harms: &mut Harms) -> Vec<String> {
+        match self.change {
+            Change::Up(deployment) if !self.sender.is_confined => {
+                let secrets_of = |name: &str| self.secrets_of(name);
+                left_secret_warnings(self.state, self.project, deployment, &secrets_of, harms)
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Says in the answer what an `up` changes.
@@ -119,18 +133,13 @@ impl<'a> Command<'a> {
         Ok(())
     }
 
-    /// Notes the secrets that would go back if an `up` failed, and returns the warnings about those that stay behind.
-    pub(super) fn review_secrets(&self, changed: &mut Changed) -> Vec<String> {
-        let Change::Up(deployment) = self.change else { return Vec::new() };
-        let Changed { project: after, blobs, .. } = changed;
-        let blob = |id: &str| blobs.get(id).or(self.stored_blob(id));
-        note_older_secrets(after, &self.secrets_of(self.project), &blob);
-
-        // A confined sender learns nothing about other projects.
-        if self.sender.is_confined {
-            return Vec::new();
+    /// Notes the secrets that would go back if an `up` failed.
+    pub(super) fn review_secrets(&self, changed: &mut Changed) {
+        if matches!(self.change, Change::Up(_)) {
+            let Changed { project: after, blobs, .. } = changed;
+            let blob = |id: &str| blobs.get(id).or(self.stored_blob(id));
+            note_older_secrets(after, &self.secrets_of(self.project), &blob);
         }
-        left_secret_warnings(self.state, self.project, deployment, &|name| self.secrets_of(name))
     }
 
     fn secrets_of(&self, project: &str) -> Secrets {

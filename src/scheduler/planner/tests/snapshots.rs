@@ -63,3 +63,14 @@ fn another_project_goes_back_unless_its_data_has_moved_or_has_another_name() {
     convert(&mut fleet, &replicating(3), Ok(()));
     assert!(stays(&fleet, &saved));
 }
+
+#[test]
+fn a_project_that_is_newer_than_the_snapshot_stays() {
+    let mut fleet = Fleet::new(2);
+    let saved = fleet.state.clone();
+    fleet.up(&json!({"web": {}}));
+    assert!(kept(&fleet.state, &saved).keys.contains("sched/assign/h1/p"));
+
+    fleet.change(&Change::Down { volumes: false, only: None });
+    assert!(!stays(&fleet, &saved));
+}
