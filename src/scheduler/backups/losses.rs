@@ -131,6 +131,7 @@ fn lost_service(
     let own_data =
         of_copy.as_ref().map(|_| service.placement.stays_for.unwrap_or(OwnData::Anonymous));
     let had_anonymous_data = own_data == Some(OwnData::Anonymous)
+        && !state.backups.settings.is_drill
         && state.containers(project).any(|placed| {
             let copy = placed.instance;
             copy.service == name

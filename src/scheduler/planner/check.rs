@@ -156,7 +156,9 @@ impl Checker<'_> {
         let is_given_up = match (service.placement.stays_for, standing) {
             (Some(OwnData::Named), Standing::Removed) => service.recreated > old.basis.revision,
             (_, Standing::Removed) => {
-                old.needed_anonymous.is_empty() || service.recreated > old.basis.revision
+                old.needed_anonymous.is_empty()
+                    || service.recreated > old.basis.revision
+                    || state.backups.settings.is_drill
             }
             (Some(OwnData::Anonymous), _) => state.discards_anonymous(host),
             _ => false,

@@ -68,7 +68,8 @@ impl<R: Runtime> DataGate<R> {
         self.attempts.retain(|_, at| at.elapsed() < ATTEMPT_PAUSE);
     }
 
-    /// Why a step must not create or start the container of an instance. `containers` are all that have its name.
+    /// Why a step must not create or start the container of an instance. `containers` are all that have its name. With
+    /// [`Step::Pull`], a take-over is about to stop Docker Compose's containers of this project.
     pub(super) fn hold(
         &self,
         project: &str,
@@ -81,7 +82,8 @@ impl<R: Runtime> DataGate<R> {
         if matches!(step, Step::Create { .. }) {
             lost = lost.or_else(|| self.missing_anonymous(project, instance, containers));
         }
-        lost.map(Hold::LostData).or_else(|| self.foreign_writer(project, instance, &named))
+        lost.map(Hold::LostData)
+            .or_else(|| self.foreign_writer(project, instance, &named, *step == Step::Pull))
     }
 
     /// Checks a container that runs. If it has passed, this returns the stamps for its report.
@@ -181,12 +183,14 @@ impl<R: Runtime> DataGate<R> {
         project: &str,
         instance: &Instance,
         named: &NamedVolumes<'_>,
+        takes_over: bool,
     ) -> Option<Hold> {
         named.keys().chain(instance.volumes_with_data()).find_map(|volume| {
             let is_external = named.get(volume).is_some_and(|own| own.is_external);
             let mut writers = self.volumes.get(volume)?.foreign_writers.iter();
-            let (container, _) =
-                writers.find(|(_, owner)| !is_external || owner.as_deref() == Some(project))?;
+            let (container, _) = writers.find(|(_, owner)| {
+                if owner.as_deref() == Some(project) { !takes_over } else { !is_external }
+            })?;
             Some(Hold::ForeignWriter { container: container.clone(), volume: volume.clone() })
         })
     }

@@ -26,6 +26,7 @@ struct Host {
     template: Template,
     instance: Instance,
     lease: Duration,
+    takes_over: bool,
 }
 
 impl Host {
@@ -38,7 +39,13 @@ impl Host {
         };
         instance.spec.restart = program.restart;
         let template = program.definition_with_mounts().template;
-        Self { engine: Engine::new("h1", Duration::ZERO), template, instance, lease: HOUR }
+        Self {
+            engine: Engine::new("h1", Duration::ZERO),
+            template,
+            instance,
+            lease: HOUR,
+            takes_over: false,
+        }
     }
 
     /// A host on which a container has run with the volume `data` and an anonymous one. The instance has what the leader records.
@@ -58,7 +65,11 @@ impl Host {
     /// Runs a new agent for a minute, and returns its last report.
     async fn run(&self) -> Report {
         let instances = [("db".to_owned(), self.instance.clone())].into();
-        let assignment = Arc::new(Assignment { instances, ..Assignment::default() });
+        let assignment = Arc::new(Assignment {
+            instances,
+            takes_over: self.takes_over,
+            ..Assignment::default()
+        });
         let desired = watch::Sender::new(Desired {
             assignments: Some(Arc::new([("p".to_owned(), Some(assignment))].into())),
             singletons_until: time::now() + self.lease,
@@ -210,4 +221,34 @@ async fn an_agent_that_reaches_no_server_stops_the_worker_that_the_last_one_knew
     let running = Box::pin(reconciler.run(desired.subscribe(), &observed));
     assert!(timeout(Duration::from_secs(15), running).await.is_err(), "it never ends");
     assert_eq!(host.engine.contents()[0].0.report.phase, Phase::Exited);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_stops_nothing_that_could_not_start_again() {
+    let mut host = Host::with_data().await;
+    let started_at = host.run().await.started_at;
+    host.engine.add_foreign_writer("data", "tool", None);
+    (host.instance.order, host.instance.options.restart_if_started_at) = (2, Some(started_at));
+
+    let report = host.run().await;
+    assert!(matches!(hold(&report), Some(Hold::ForeignWriter { .. })), "{report:?}");
+    assert_eq!(report.phase, Phase::Running);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_take_over_waits_for_each_writer_that_it_would_not_stop() {
+    // The simulated take-over stops nothing. So the project's own writer is named if, and only if, it has happened.
+    for (other, expected) in [(Some("tool"), "tool"), (None, "p-db-1")] {
+        let mut host =
+            Host::new(&Program { volumes: ["data".to_owned()].into(), ..Program::default() });
+        host.takes_over = true;
+        host.engine.add_foreign_writer("data", "p-db-1", Some("p"));
+        if let Some(other) = other {
+            host.engine.add_foreign_writer("data", other, None);
+        }
+
+        let writer =
+            Hold::ForeignWriter { container: expected.to_owned(), volume: "data".to_owned() };
+        assert_eq!(hold(&host.run().await), Some(writer));
+    }
 }

@@ -270,9 +270,9 @@ impl<R: Runtime> Reconciler<R> {
         let mut status = Status::default();
         let stray = self.remove_strays(project, assignment, found);
 
-        // Docker Compose's containers run until all images are here.
+        // Docker Compose's containers run until all images are here, and all containers would pass the gate.
         let waits = assignment.takes_over && !self.work.has_taken_over(project);
-        let mut have_images = true;
+        let mut are_ready = true;
         for (name, instance) in &assignment.instances {
             let containers = found.get(name.as_str()).map_or(&[][..], Vec::as_slice);
             let (spares, containers) = split_spares(instance, containers);
@@ -311,10 +311,8 @@ impl<R: Runtime> Reconciler<R> {
             report.rollout_status = rollout_status;
             report.stamps = stamps;
             report.failed_order = report.error.is_some().then_some(instance.order);
-            have_images &= report.order == instance.order;
             if waits {
-                report.order = 0;
-                report.hold.get_or_insert_with(|| Reason::of(Hold::TakeOver));
+                are_ready &= self.await_take_over(project, instance, &mut report);
             }
             status.reports.insert(name.clone(), report);
         }
@@ -322,10 +320,25 @@ impl<R: Runtime> Reconciler<R> {
         self.advance_project(
             project,
             assignment,
-            (waits && have_images, found.is_empty()),
+            (waits && are_ready, found.is_empty()),
             &mut status,
         );
         status
+    }
+
+    /// Says in a report that its instance waits for the take-over. Returns whether its container could start afterwards.
+    fn await_take_over(&mut self, project: &str, instance: &Instance, report: &mut Report) -> bool {
+        let mut is_ready = std::mem::take(&mut report.order) == instance.order;
+        if is_ready
+            && instance.wanted.is_active()
+            && let Readiness::Ready(template) = self.templates.get(project, instance)
+            && let Some(hold) =
+                self.data_gate.hold(project, (instance, &template), &[], &Step::Pull)
+        {
+            (report.hold, is_ready) = (Some(Reason::of(hold)), false);
+        }
+        report.hold.get_or_insert_with(|| Reason::of(Hold::TakeOver));
+        is_ready
     }
 
     /// Takes over from Docker Compose or deletes volumes, if that is due.
@@ -527,7 +540,11 @@ impl<R: Runtime> Reconciler<R> {
             (report.order, report.phase) = (instance.order, Phase::Restarting);
         }
 
-        let readiness = step.needs_template().then(|| self.templates.get(&key.project, instance));
+        // A restart passes the gate before it stops the container.
+        let is_restart =
+            matches!(step, Step::Stop(_)) && instance.options.restart_if_started_at.is_some();
+        let is_gated = step.needs_template() || is_restart && !instance.needed_volumes.is_empty();
+        let readiness = is_gated.then(|| self.templates.get(&key.project, instance));
         let template = match readiness {
             None => None,
             Some(Readiness::Ready(_)) if step == Step::Pull => {

@@ -308,7 +308,8 @@ async fn create_volume(
     } else if is_external {
         return Err(RuntimeError::Failed(format!("the host lacks the external volume {name}")));
     }
-    if !is_part {
+    // With a device, a new volume leads to the same place as the old one.
+    if !is_part && !options.contains_key("device") {
         creation.allow_new_volume(name)?;
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Labels can't change, so its name says what it is: `NAME.replaced-TIME`. That also frees the name for a replica that returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::time;
 use bollard::models::{
@@ -11,7 +11,7 @@ use bollard::models::{
 use fleet_types::labels;
 use fleet_types::volumes::AnonymousVolume;
 
-use super::engine::{Result, failure};
+use super::engine::{Engine, Result, ask, failure};
 use super::observe::{self, Observed, label};
 use super::runtime::Docker;
 use crate::runtime::{ReplacedContainer, Runtime as _};
@@ -29,17 +29,35 @@ pub(super) fn describe(container: &ContainerInspectResponse) -> Option<ReplacedC
     })
 }
 
-/// A volume with data can become old data only when no container has it.
+/// A volume with data can become old data only when no container has it. The `remote` ones never do.
 fn may_stay(
     container: &ContainerInspectResponse,
     anonymous: &BTreeMap<String, AnonymousVolume>,
+    remote: &BTreeSet<String>,
 ) -> bool {
     let observed = Observed::new(container, 0);
     let mut volumes = container.mounts.iter().flatten().filter_map(|mount| mount.name.as_ref());
     let is_empty = |name: &String| anonymous.values().any(|own| own.name == *name && own.is_empty);
     !observed.container.report.started_at.is_empty()
         && !observed.notes.uses_standby
-        && volumes.all(is_empty)
+        && volumes.all(|name| is_empty(name) || remote.contains(name))
+}
+
+/// The volumes of a container whose data is not in the Engine's folder, as with NFS or a plugin.
+async fn remote_volumes(
+    engine: &Engine,
+    container: &ContainerInspectResponse,
+) -> Result<BTreeSet<String>> {
+    let mut remote = BTreeSet::new();
+    for mount in container.mounts.iter().flatten() {
+        let Some(name) = &mount.name else { continue };
+        let is_remote = mount.driver.as_deref().is_some_and(|driver| driver != "local")
+            || ask(engine.client.inspect_volume(name)).await?.options.contains_key("device");
+        if is_remote {
+            remote.insert(name.clone());
+        }
+    }
+    Ok(remote)
 }
 
 impl Docker {
@@ -48,7 +66,7 @@ impl Docker {
         let engine = self.engine().await?;
         let Some(container) = self.inspect_own(&engine, id).await? else { return Ok(true) };
         let anonymous = self.cache.lock().contents.of(id);
-        if !may_stay(&container, &anonymous) {
+        if !may_stay(&container, &anonymous, &remote_volumes(&engine, &container).await?) {
             return Ok(false);
         }
 
@@ -102,8 +120,13 @@ mod tests {
         for (mounts, expected) in [
             (json!([{"Source": "/srv/site"}, {"Name": "empty"}]), true),
             (json!([{"Name": "empty"}, {"Name": "p_data"}]), false),
+            (json!([{"Name": "empty"}, {"Name": "p_nfs"}]), true),
         ] {
-            assert_eq!(may_stay(&container("/p-web-1", &mounts), &anonymous), expected, "{mounts}");
+            assert_eq!(
+                may_stay(&container("/p-web-1", &mounts), &anonymous, &["p_nfs".to_owned()].into()),
+                expected,
+                "{mounts}"
+            );
         }
     }
 }

@@ -90,7 +90,10 @@ impl Needs {
     ) -> Self {
         // A replacement on the same machine goes on with the data of its predecessor.
         let stored = view.copy(&instance.service, instance.number);
-        let stored = stored.filter(|copy| copy.host == host);
+        let stored = stored.filter(|copy| {
+            let is_same = copy.instance.incarnation == instance.incarnation;
+            copy.host == host && (is_same || copy.standing != Standing::Removed)
+        });
         let has_standby = instance.spec.uses_standby;
         let is_task = instance.run.is_some()
             || service.one_off_of.is_some()
@@ -113,7 +116,7 @@ impl Needs {
         if let Some(copy) = stored
             && !(has_standby || is_task || instance.luggage.is_some())
         {
-            for (path, volume) in anonymous_with_data(view, copy) {
+            for (path, volume) in anonymous_with_data(view, previous.unwrap_or(service), copy) {
                 if !view.state.transfers.is_forgotten(host, &volume) {
                     needs.stamps.extend(own_stamp(copy, &volume).map(|at| (volume.clone(), at)));
                     needs.anonymous.insert(path, volume);
@@ -192,7 +195,11 @@ fn own_stamp(copy: &Placed<'_>, volume: &str) -> Option<u64> {
 }
 
 /// The names of a container's anonymous volumes that may have data, by their paths in it.
-fn anonymous_with_data(view: &PlanningView<'_>, copy: &Placed<'_>) -> BTreeMap<String, String> {
+fn anonymous_with_data(
+    view: &PlanningView<'_>,
+    service: &Service,
+    copy: &Placed<'_>,
+) -> BTreeMap<String, String> {
     let Placed { host, instance, report, .. } = *copy;
     // A container that is gone has no volumes in its report, and one from an older disk has the wrong ones.
     let has_volumes = !report.anonymous.is_empty() || !report.unwatched_volumes.is_empty();
@@ -207,5 +214,8 @@ fn anonymous_with_data(view: &PlanningView<'_>, copy: &Placed<'_>) -> BTreeMap<S
         && view.state.hosts.get(host).is_some_and(Host::is_unwatched);
     let watched = report.anonymous.iter().filter(|(_, volume)| !volume.is_empty || is_unwatched);
     let watched = watched.map(|(path, volume)| (path.clone(), volume.name.clone()));
-    watched.chain(report.unwatched_volumes.clone()).collect()
+
+    // The other volumes include those that a container no longer mounts, and only keeps for a rollback.
+    let has_mounts = service.placement.stays.is_some() || report.keeps_data.is_some();
+    watched.chain(report.unwatched_volumes.clone().into_iter().filter(|_| has_mounts)).collect()
 }

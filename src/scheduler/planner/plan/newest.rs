@@ -78,7 +78,11 @@ pub(super) fn follow<'a>(
         superseded.extend(outdated.map(|copy| copy.instance.number));
     } else if !is_led_by_another(view, service) {
         // Without roles, nothing is known of a volume that has been used.
-        for copy in view.copies(name).iter().filter(|copy| copy.report.phase == Phase::Running) {
+        let running = view
+            .copies(name)
+            .iter()
+            .filter(|copy| copy.standing == Standing::Up && copy.report.phase == Phase::Running);
+        for copy in running.filter(|copy| has_volumes(view, service, copy)) {
             store(view, service, copy.instance.number, CopyData::default(), draft);
         }
     }

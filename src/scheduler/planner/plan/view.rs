@@ -276,7 +276,10 @@ impl<'a> PlanningView<'a> {
             }
             Some(OwnData::Anonymous) | None if is_removed => {
                 let has_data = !instance.needed_anonymous.is_empty() || instance.has_luggage();
-                !has_data || service.recreated > instance.basis.revision
+                // A drill takes no `up`, and production still has the data.
+                !has_data
+                    || service.recreated > instance.basis.revision
+                    || self.state.backups.settings.is_drill
             }
             Some(OwnData::Anonymous) => self.state.discards_anonymous(placed.host),
             None => false,

@@ -8,7 +8,7 @@ use fleet_types::{
 };
 use serde_json::{Value, json};
 
-use crate::testing::{Fleet, MIDNIGHT, shop};
+use crate::testing::{Fleet, MIDNIGHT, database, on, places, shop};
 
 const APP: &str = "p-app-1";
 
@@ -230,4 +230,72 @@ fn a_crash_loop_is_a_problem_between_its_crashes_too() {
         (report.restarts, report.started_at) = (restarts, "2026-01-01T00:00:00Z".to_owned());
         assert_eq!(problems(&fleet).contains("keeps restarting"), is_problem, "{restarts} {pause}");
     }
+}
+
+#[test]
+fn a_refill_needs_no_data_although_the_last_report_says_that_the_replica_runs() {
+    for is_host_up in [true, false] {
+        let mut fleet = Fleet::new(4);
+        fleet.up(&database(3));
+        assert!(instance(&fleet, "p-db-2").needed_volumes.contains("data-2"));
+        if !is_host_up {
+            fleet.cut(&[&places(&fleet)[&2]], 3600);
+        }
+
+        fleet.command(&VolumeChange::Replace("data-2".to_owned())).unwrap();
+        fleet.step();
+        let record = fleet.state.volumes.get("data-2");
+        assert!(record.is_none_or(|record| record.data.is_empty), "{is_host_up}: {record:?}");
+    }
+}
+
+#[test]
+fn a_volume_that_is_only_kept_for_a_rollback_is_not_needed() {
+    let mut fleet = fleet(&json!({"restart": "always"}));
+    let report = fleet.report(APP);
+    report.has_no_port = true;
+    report.unwatched_volumes.insert("/old".to_owned(), "v".to_owned());
+    fleet.settle();
+    let worker = instance(&fleet, APP);
+    assert!(worker.needed_anonymous.is_empty() && worker.is_fenced);
+}
+
+/// `app` has content in an anonymous volume on h1, and these constraints.
+fn with_anonymous_data(constraints: &Value) -> (Fleet, Value) {
+    let placement =
+        json!({"stays": "a volume", "stays_for": "anonymous", "constraints": constraints});
+    let app = json!({"restart": "always", "placement": placement});
+    let mut fleet = fleet(&app);
+    fleet.report_volume(APP, false);
+    fleet.settle();
+    (fleet, app)
+}
+
+#[test]
+fn anonymous_data_of_a_removed_host_is_given_up_only_in_a_drill() {
+    for is_drill in [false, true] {
+        let (mut fleet, _) = with_anonymous_data(&json!([]));
+        fleet.state.backups.settings.is_drill = is_drill;
+        fleet.state.hosts.remove("h1");
+        fleet.cut(&["h1"], 3600);
+        assert_eq!(fleet.hosts("app") == "h1", !is_drill);
+    }
+}
+
+#[test]
+fn a_replica_that_is_recreated_on_a_new_machine_with_the_old_name_needs_no_data() {
+    let (mut fleet, app) = with_anonymous_data(&on("h1"));
+    let before = instance(&fleet, APP).incarnation.clone();
+    fleet.state.hosts.get_mut("h1").unwrap().id = "second h1".to_owned();
+    fleet.state.statuses.clear();
+
+    let mut change = Fleet::deployment(&json!({"app": app}));
+    let Change::Up(deployment) = &mut change else { unreachable!() };
+    deployment.recreate.insert("app".to_owned());
+    fleet.change(&change);
+    let recreated = instance(&fleet, APP);
+    assert!(
+        recreated.incarnation != before && recreated.needed_anonymous.is_empty(),
+        "{recreated:?}"
+    );
 }

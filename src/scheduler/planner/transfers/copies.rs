@@ -73,7 +73,10 @@ pub(super) fn refill(
 
         check_volume(state, &name)?;
         update.transfers.leave(&record.host, [name.clone()]);
-        update.hosts.insert(name, Some(VolumeHost { data: CopyData::EMPTY, ..record.clone() }));
+        update.hosts.insert(
+            name,
+            Some(VolumeHost { data: CopyData::EMPTY, stamp: None, ..record.clone() }),
+        );
     }
     Ok(update)
 }
