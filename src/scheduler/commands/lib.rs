@@ -7,7 +7,7 @@
 //! a rollback, and `home` gives a project another home host. [`mounts`] finds the paths and volumes in a template.
 //!
 //! `reach_warnings`, `socket_proxies` and `left_secrets` have the warnings that the sender of a deployment gets. `harms` has
-//! what it must confirm.
+//! what it must confirm, and `taken_volumes` adds to that.
 //!
 //! Most tests of this crate are scenarios of the planner, because they follow a command to its containers.
 
@@ -29,6 +29,7 @@ mod rollback_effects;
 mod route_changes;
 mod shared_volumes;
 mod socket_proxies;
+mod taken_volumes;
 mod variables;
 
 pub use brought_home::assume_brought_home;
@@ -45,3 +46,4 @@ pub use rollback_effects::rollback_effects;
 pub use route_changes::route_changes;
 pub use shared_volumes::with_implied_singletons;
 pub use socket_proxies::proxy_warnings;
+pub use taken_volumes::add_taken_volumes;

@@ -38,6 +38,8 @@ pub enum Harm {
     OpenedRoute,
     /// Several replicas of a database write to one volume or folder.
     SharedData,
+    /// A project begins to use a volume on which another one runs.
+    TakenVolume,
     /// A key resembles one of Portolan's, and has no effect.
     MisspeltKey,
     /// A writable bind mount has changed both on the sender's machine and on the home host.
@@ -67,7 +69,7 @@ impl Harm {
                 "these secrets were stored for an env_file, and would reach a service that doesn't read it"
             }
             Self::LeftSecret => {
-                "this project would use the volumes of another one, without that project's value of these secrets"
+                "this project would use the volumes of the project in parentheses, without its value of these secrets"
             }
             Self::OlderSecret => "these secrets would go back to an older value",
             Self::OlderCredentials => {
@@ -78,6 +80,7 @@ impl Harm {
             Self::SharedData => {
                 "several replicas would write to the same data, which can destroy a database"
             }
+            Self::TakenVolume => "the project in parentheses still runs on these volumes",
             Self::MisspeltKey => "these keys have no effect",
             Self::UnsentEdit => {
                 "the home host keeps its version of these paths, because it differs from this folder's and containers may \
@@ -106,7 +109,7 @@ impl Harm {
             }
             Self::ForeignSecret => "If the service has its own value, rename one of the variables",
             Self::LeftSecret => {
-                "If the data needs them, run \"portolan secret cp --from OTHER_PROJECT\" in this folder"
+                "If the data needs them, run \"portolan secret cp --from NAME\" for that project"
             }
             Self::OlderSecret | Self::OlderCredentials => {
                 "To keep the present ones, deploy the older files with \"up\""
@@ -114,6 +117,9 @@ impl Harm {
             Self::DroppedKey | Self::OpenedRoute => "The files may be outdated",
             Self::SharedData => {
                 "A named volume with \"x-per-replica: true\" gives each replica its own"
+            }
+            Self::TakenVolume => {
+                "After a rename, first run \"portolan compose -p NAME down\" for that project. To share a volume, declare it as external"
             }
             Self::MisspeltKey => "Correct them, or give your own keys other names",
             Self::UnsentEdit => {

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use client::{Raw, Record as _, Stored};
-use fleet_commands::{Changed, Comparison, left_secret_warnings, proxy_warnings};
+use fleet_commands::{
+    Changed, Comparison, add_taken_volumes, left_secret_warnings, proxy_warnings,
+};
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::deployed_secrets::note_older_secrets;
 use fleet_types::harms::Harms;
@@ -83,17 +85,19 @@ impl<'a> Command<'a> {
 
         let is_guard_off = self.state.options.guards_variables == Some(false);
         let mut harms = comparison.harms();
-        let left = self.left_secrets(&mut harms);
+        let left = self.compare_with_others(&mut harms);
         let confirmed = harms
             .check(|harm, name| consent.covers(name) || is_guard_off && harm.concerns_variables())
             .or_else(|open| refuse(open.to_string()))?;
         Ok([confirmed, left].concat())
     }
 
-    /// The warnings about the secrets that stay behind with another project. A confined sender learns nothing about those.
-    fn left_secrets(&self, harms: &mut Harms) -> Vec<String> {
+    /// Adds the harms that involve another project, and returns the warnings about the secrets that stay behind with one. A
+    /// confined sender learns nothing about other projects.
+    fn compare_with_others(&self, harms: &mut Harms) -> Vec<String> {
         match self.change {
             Change::Up(deployment) if !self.sender.is_confined => {
+                add_taken_volumes(self.state, self.project, deployment, harms);
                 let secrets_of = |name: &str| self.secrets_of(name);
                 left_secret_warnings(self.state, self.project, deployment, &secrets_of, harms)
             }

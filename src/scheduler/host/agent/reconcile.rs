@@ -540,11 +540,8 @@ impl<R: Runtime> Reconciler<R> {
             (report.order, report.phase) = (instance.order, Phase::Restarting);
         }
 
-        // A restart passes the gate before it stops the container.
-        let is_restart =
-            matches!(step, Step::Stop(_)) && instance.options.restart_if_started_at.is_some();
-        let is_gated = step.needs_template() || is_restart && !instance.needed_volumes.is_empty();
-        let readiness = is_gated.then(|| self.templates.get(&key.project, instance));
+        let readiness =
+            is_gated(instance, &step).then(|| self.templates.get(&key.project, instance));
         let template = match readiness {
             None => None,
             Some(Readiness::Ready(_)) if step == Step::Pull => {
@@ -589,6 +586,13 @@ impl<R: Runtime> Reconciler<R> {
         }
         with_hold(report, self.work.hold(key))
     }
+}
+
+/// Whether a step needs the template, and passes the gate. A restart does before it stops the container.
+fn is_gated(instance: &Instance, step: &Step) -> bool {
+    let is_restart =
+        matches!(step, Step::Stop(_)) && instance.options.restart_if_started_at.is_some();
+    step.needs_template() || is_restart && !instance.needed_volumes.is_empty()
 }
 
 /// The container that a report describes. An outdated one that still runs says more than a replacement that was not yet started.
