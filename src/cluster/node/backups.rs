@@ -99,7 +99,7 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
     let standing_of = overlay.clone();
     let set_standing =
         move |standing| standing_of.iter().for_each(|overlay| overlay.set_standing(standing));
-    let shutdown = tasks.shutdown();
+    let boot = super::boot::read(&local.data_dir);
     let gate = Gate::in_folder(&local.data_dir);
     let began = base::time::now();
     set_standing(Standing::Asking);
@@ -132,7 +132,7 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
             }
         }
         if refuses && let Some(overlay) = overlay {
-            Box::pin(docker::restart_refused(overlay, shutdown)).await;
+            super::boot::start_unguarded(&overlay, &boot).await;
         }
     });
 }

@@ -18,6 +18,7 @@
 
 mod admin_socket;
 mod backups;
+mod boot;
 mod certificates;
 mod data_dir;
 mod datacenters;

@@ -321,7 +321,7 @@ fn start_networking(
         overlay
             .observe_hosts(names::gossip_ports(core.gossip.clone(), local.detours.clone()), tasks);
         tasks.spawn(docker::follow_networks(overlay.clone(), tasks.shutdown()));
-        tasks.spawn(docker::restart_refused(overlay.clone(), tasks.shutdown()));
+        super::boot::start_containers(local, overlay, tasks);
         tasks.spawn(overlay::serve_plugin(overlay.clone(), socket, tasks.shutdown()));
     } else if let Some(socket) = socket {
         tasks.spawn(overlay::refuse_plugin(socket, tasks.shutdown()));

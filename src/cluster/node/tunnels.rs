@@ -36,6 +36,9 @@ use super::local::LocalNode;
 use super::options;
 use super::start::Core;
 
+/// The folder with the files of projects, in the data folder.
+pub(super) const FILES: &str = "compose";
+
 /// How long a server waits for a called host, including its own writes to the store.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -115,7 +118,7 @@ impl Tunnels {
         let config = &local.config;
         let data_dir =
             std::path::absolute(&local.data_dir).unwrap_or_else(|_| local.data_dir.clone());
-        let files = FileKeeper::new(data_dir.join("compose"));
+        let files = FileKeeper::new(data_dir.join(FILES));
         let logs = LogKeeper::new(data_dir.join("saved-logs"), core.client.clone());
         let pool = Pool::new(files.root(), config.docker.standby_pool.clone());
         let tunnels = Self(Arc::new(Inner {

@@ -47,5 +47,5 @@ pub use networks::follow_networks;
 pub use process::engine_runs;
 pub use register::forget_containers;
 pub use remove::{Removal, RemovalError, remove_networks};
-pub use restart::restart_refused;
+pub use restart::{await_engine, restart_refused};
 pub use service::Options;

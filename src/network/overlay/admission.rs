@@ -1,5 +1,7 @@
 //! Keeps containers from starting on a host where they would run cut off from their cluster.
 
+use std::sync::atomic::Ordering;
+
 use super::host::Overlay;
 use super::kernel::has_wireguard;
 use super::traffic::Stage;
@@ -18,14 +20,28 @@ pub enum Standing {
     Removed,
 }
 
+/// Whether the Engine's error says that this driver has refused a container, or the one whose network it shares.
+pub fn is_refusal(error: &str) -> bool {
+    error.contains(netspec::DRIVER) || error.contains("of a non running container")
+}
+
 impl Overlay {
     /// Sets the standing, which is [`Standing::Member`] at first.
     pub fn set_standing(&self, standing: Standing) {
         self.inner.standing.send_replace(standing);
     }
 
+    /// While this is set, no container is connected. The caller has to start them afterwards.
+    pub fn set_booting(&self, is_booting: bool) {
+        self.inner.is_booting.store(is_booting, Ordering::SeqCst);
+    }
+
     /// Returns when a container may be connected. The error is for the container engine.
     pub(super) async fn await_admission(&self) -> Result<(), &'static str> {
+        if self.inner.is_booting.load(Ordering::SeqCst) {
+            return Err("the host is booting, and the portolan agent starts this container later");
+        }
+
         let mut standing = self.inner.standing.subscribe();
         let known = standing.wait_for(|standing| *standing != Standing::Asking).await;
         let known = known.map_or(Standing::Member, |standing| *standing);

@@ -84,6 +84,7 @@ pub(super) struct Inner {
     /// Whether it has come from the store. Servers of early versions have none.
     pub(super) has_read_stage: AtomicBool,
     pub(super) standing: watch::Sender<Standing>,
+    pub(super) is_booting: AtomicBool,
     /// Notified after each change of `state`.
     pub(super) changed: Notify,
     pub(super) names: Names,
@@ -137,6 +138,7 @@ impl Overlay {
             knows_stage: watch::Sender::new(false),
             has_read_stage: AtomicBool::new(false),
             standing: watch::Sender::new(Standing::Member),
+            is_booting: false.into(),
             changed: Notify::new(),
             names: Names::default(),
             balancing: Balancing::default(),

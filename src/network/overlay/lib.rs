@@ -47,7 +47,7 @@ mod subnets;
 mod surroundings;
 mod traffic;
 
-pub use admission::Standing;
+pub use admission::{Standing, is_refusal};
 pub use balance::{Bindings, CopyState, LocalCopy, PortProblems, PortRecord, PortReport};
 pub use balance::{CopyRole, LocalRole, NextTerm, ProxiedReplica, replicas_id};
 pub use balance::{WantedService, WantedServices, service_id, split_service_id};

@@ -332,7 +332,7 @@ fn up(
         }
         new.previous =
             old.as_ref().and_then(|old| fallback(old, &new, working.contains(name.as_str())));
-        (new.setback, new.is_restoring) = (None, false);
+        (new.setback, new.is_restoring, new.is_restored) = (None, false, false);
         (new.goal, new.started) = match (deployment.create_only.contains(name), &old) {
             // `create` leaves a service running if it needs no new container, so that it still fails over.
             (true, Some(old)) if runs_as(old, &new) => (Goal::Running, old.started),

@@ -50,6 +50,7 @@ fn defined(service: &Service) -> Service {
         previous: None,
         has_worked: false,
         is_restoring: false,
+        is_restored: false,
         setback: None,
         ..service.clone()
     }
@@ -209,6 +210,7 @@ pub(super) fn restore(
             restored_on: old.restored_on.clone(),
             restored_copy: old.restored_copy,
             is_restoring: true,
+            is_restored: true,
             ..service.clone()
         };
         restored.keep_count(&old);

@@ -34,12 +34,12 @@ mod store;
 
 pub use agent::HostAgent;
 pub use candidates::Candidates;
-pub use docker::{Docker, DockerOptions, StorePorts, StoreUser, connect_to_port};
+pub use docker::{Boot, Docker, DockerOptions, StorePorts, StoreUser, connect_to_port};
 pub use host_data::files::FileKeeper;
 pub use host_data::saved_logs::LogKeeper;
 pub use host_data::volumes;
 pub use runtime::{
-    Container, Containers, Creation, Fenced, FoundVolume, Inventory, ReplacedContainer, Runtime,
+    Container, Containers, Creation, FoundVolume, Guarded, Inventory, ReplacedContainer, Runtime,
     RuntimeError, Volumes,
 };
 pub use standby::Standbys;

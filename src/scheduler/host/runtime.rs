@@ -7,6 +7,7 @@ use std::time::Duration;
 use fleet_types::images::KeptImages;
 use fleet_types::template::{Credentials, Template};
 use fleet_types::{Host, Report, Sample};
+use serde::{Deserialize, Serialize};
 
 use crate::Candidates;
 
@@ -79,8 +80,22 @@ pub(crate) fn by_project(containers: impl IntoIterator<Item = Container>) -> Con
     all.into_iter().map(|(project, list)| (project.into(), list.into())).collect()
 }
 
-/// The names of the [fenced](fleet_types::Instance::is_fenced) instances, by project.
-pub type Fenced = BTreeMap<String, BTreeSet<String>>;
+/// The instances that must not run before the agent has heard from the servers. An agent needs this list before it has any
+/// assignment, so the list is kept on the disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Guarded {
+    /// The names of the [fenced](fleet_types::Instance::is_fenced) ones, by project.
+    pub fenced: BTreeMap<String, BTreeSet<String>>,
+    /// The names of those whose volumes have had data.
+    pub with_data: BTreeSet<String>,
+}
+
+impl Guarded {
+    pub(crate) fn is_fenced(&self, instance: &str) -> bool {
+        self.fenced.values().any(|names| names.contains(instance))
+    }
+}
 
 /// All volumes of an engine by their names, also the anonymous ones.
 pub type Volumes = BTreeMap<String, FoundVolume>;
@@ -104,6 +119,8 @@ pub struct ReplacedContainer {
     pub project: String,
     /// When it was put aside, in seconds since 1970.
     pub since: u64,
+    /// Whether it runs.
+    pub is_running: bool,
 }
 
 /// A container to create.
@@ -164,13 +181,13 @@ pub trait Runtime: Send + Sync + 'static {
         stamp: u64,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
-    /// What [`Self::remember_fenced`] has stored last, also for an earlier agent.
-    fn remembered_fenced(&self) -> Fenced;
+    /// What [`Self::remember_guarded`] has stored last, also for an earlier agent.
+    fn remembered_guarded(&self) -> Guarded;
 
-    /// Stores which instances are fenced, for an agent that starts while the host is cut off.
-    fn remember_fenced(
+    /// Stores which instances are guarded, for the next agent.
+    fn remember_guarded(
         &self,
-        fenced: Fenced,
+        guarded: Guarded,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
     /// Whether a restore has left anonymous volumes for the next container of a replica.

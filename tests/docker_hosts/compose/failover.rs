@@ -12,6 +12,13 @@ const WEB: &str = "
 services:
   web: {image: 'box:1', command: httpd -f -h /etc, init: true, restart: always, deploy: {replicas: 9}}
 ";
+const GUARDED: &str = "
+x-all: &all {image: 'box:1', command: sleep 1000, stop_signal: KILL, stop_grace_period: 1s, restart: always, deploy: {placement: {constraints: [node.labels.guarded == yes]}}}
+services:
+  worker: *all
+  db: {<<: *all, volumes: ['data:/data']}
+volumes: {data: {}}
+";
 const CHAIN: &str = "
 services:
   migrate:
@@ -80,7 +87,9 @@ fn the_copies_of_a_dead_host_run_elsewhere_and_it_gets_its_share_back() {
         let leader = leader(all, true);
         let victim = if is_leader { leader } else { others(all, leader)[0] };
         assert_eq!(running(&[victim], "web").len(), 3);
-        let (rest, began) = (others(all, victim), Instant::now());
+        let rest = others(all, victim);
+        let worker_start = (!is_leader).then(|| start_guarded(&all[0], victim, rest[0]));
+        let began = Instant::now();
         victim.power_off();
         wait_until(
             "nine copies run",
@@ -90,16 +99,45 @@ fn the_copies_of_a_dead_host_run_elsewhere_and_it_gets_its_share_back() {
         );
         let role = if is_leader { "the leader" } else { "a follower" };
         println!("power cut of {role}: its copies run elsewhere after {:.1?}", began.elapsed());
-        if is_leader {
-            fill_again(&web, victim, rest[0]);
-        } else {
+        if let Some(worker_start) = worker_start {
             rest[0].run("portolan node rebalance off");
-            come_back(victim);
-            let are_kept =
-                "[ -z \"$(docker ps -q)\" ] && [ $(docker ps -aq -f name=.replaced- | wc -l) = 3 ]";
-            victim.wait_for_success(are_kept, seconds(30));
+            boot_after_the_failover(victim, rest[0], &worker_start);
+        } else {
+            fill_again(&web, victim, rest[0]);
         }
     }
+}
+
+/// Gives `victim` a database, a worker that may move to `other`, and two plain containers. Returns when the worker has started.
+fn start_guarded(home: &Host, victim: &Host, other: &Host) -> String {
+    let label = |host: &Host| host.run("portolan node label $(hostname) guarded=yes");
+    label(victim);
+    Project::new(home, "guarded", GUARDED).shell("compose up -d --wait");
+    label(other);
+
+    let note = victim.file("agent/compose/guarded.json");
+    victim.wait_for_success(&format!("grep 'worker-1.*db-1' {}", note.display()), seconds(30));
+    victim.run(
+        "start() { docker run -d --restart always --stop-signal KILL \"$@\" box:1 sleep 1000; }
+         start --name plain --network guarded_default; start --name beside --network container:plain; sync",
+    );
+    victim.run("docker inspect -f '{{.State.StartedAt}}' guarded-worker-1").stdout
+}
+
+/// The worker never runs again on its former host, and all that still belongs there does.
+fn boot_after_the_failover(victim: &Host, other: &Host, worker_start: &str) {
+    other.wait_for_success("docker top guarded-worker-1", seconds(90));
+    come_back(victim);
+    let are_back =
+        "[ \"$(docker ps --format '{{.Names}}' | sort | xargs)\" = 'beside guarded-db-1 plain' ]";
+    let are_kept = "[ $(docker ps -aq -f name=.replaced- | wc -l) = 4 ]";
+    victim.wait_for_success(&format!("{are_back} && {are_kept}"), seconds(60));
+
+    let start = victim
+        .run("docker inspect -f '{{.State.StartedAt}}' $(docker ps -aq -f name=guarded-worker)");
+    assert_eq!(start.stdout, worker_start);
+    victim.run("docker exec beside ping -c1 db");
+    victim.run("docker rm -f beside plain; portolan compose -p guarded down -v");
 }
 
 fn fill_again(web: &Project<'_>, victim: &Host, other: &Host) {

@@ -77,7 +77,7 @@ fn living_hosts_keep_their_containers_when_many_fall_silent() {
 fn nothing_runs_on_lost_data_or_twice() {
     let outcome = run_seed(60);
     assert!(outcome.contains(r#""wrong":[]"#), "{outcome}");
-    for feature in ["disks_lost", "disks_set_back", "_pruned", "jobs_cut_off"] {
+    for feature in ["disks_lost", "disks_set_back", "_pruned", "jobs_cut_off", "workers_rebooted"] {
         assert!(outcome.contains(feature), "the seed has no {feature}");
     }
 }

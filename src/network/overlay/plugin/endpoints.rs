@@ -57,6 +57,8 @@ fn without_length(address: &str) -> &str {
 impl Overlay {
     pub(super) async fn create_endpoint(&self, body: &[u8]) -> Outcome {
         let request: EndpointRequest = parse(body)?;
+        // Not in `join`: after an error there, Engine 29 takes the network out of the container's settings for good.
+        self.await_admission().await?;
         if request.options.get(INTERFACE_NAME).is_some() {
             return Err(format!("Docker names the interfaces itself; leave out {INTERFACE_NAME}"));
         }
@@ -123,7 +125,6 @@ impl Overlay {
     /// publishes its ports.
     pub(super) async fn join(&self, body: &[u8]) -> Outcome {
         let request: EndpointRequest = parse(body)?;
-        self.await_admission().await?;
         let sandbox = without_links(&request.sandbox);
         self.prepare(sandbox.clone()).await;
         let mtu = self.inner.kernel.mtu().await.map_err(|error| error.to_string())?;

@@ -15,13 +15,13 @@
 //! `data_gate` keeps containers from starting on empty or older data, and `replaced` removes those that a failover has left here.
 //!
 //! Without the store, the containers are left alone. Only singletons and [fenced](fleet_types::Instance::is_fenced) replicas are
-//! stopped then, and `fence_note` remembers the latter for the next agent.
+//! stopped then, and `guard_note` remembers the latter for the next agent.
 
 mod data_gate;
-mod fence_note;
 mod former;
 #[cfg(test)]
 mod gate_tests;
+mod guard_note;
 mod handover;
 #[cfg(test)]
 mod hold_tests;

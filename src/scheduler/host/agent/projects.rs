@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::link::{Assignments, Statuses};
 use super::route_ports::RoutePorts;
-use crate::runtime::{Container, Containers, Fenced};
+use crate::runtime::{Container, Containers, Guarded};
 
 /// What is remembered of a project between two comparisons.
 #[derive(Default)]
@@ -57,17 +57,27 @@ pub(super) struct Projects {
 
 impl Projects {
     /// Begins with the instances that the last agent knew as fenced.
-    pub(super) fn with_fenced(fenced: &Fenced) -> Self {
+    pub(super) fn with_fenced(guarded: &Guarded) -> Self {
         let mut projects = Self::default();
-        for (name, instances) in fenced {
+        for (name, instances) in &guarded.fenced {
             projects.get(name).fenced.clone_from(instances);
         }
         projects
     }
 
-    pub(super) fn fenced(&self) -> Fenced {
-        let all = self.all.iter().filter(|(_, project)| !project.fenced.is_empty());
-        all.map(|(name, project)| ((**name).to_owned(), project.fenced.clone())).collect()
+    pub(super) fn guarded(&self) -> Guarded {
+        let mut guarded = Guarded::default();
+        for (project, assignment) in self.assignments.iter() {
+            for (name, instance) in assignment.iter().flat_map(|own| &own.instances) {
+                if instance.is_fenced {
+                    guarded.fenced.entry((**project).to_owned()).or_default().insert(name.clone());
+                }
+                if instance.volumes_with_data().next().is_some() {
+                    guarded.with_data.insert(name.clone());
+                }
+            }
+        }
+        guarded
     }
 
     /// Returns a project, and adds it if it is new.
@@ -95,9 +105,10 @@ impl Projects {
         }
     }
 
-    pub(super) fn follow_assignments(&mut self, new: &Arc<Assignments>) {
+    /// Returns whether they may have changed.
+    pub(super) fn follow_assignments(&mut self, new: &Arc<Assignments>) -> bool {
         if Arc::ptr_eq(&self.assignments, new) {
-            return;
+            return false;
         }
         let old = std::mem::replace(&mut self.assignments, Arc::clone(new));
         for name in old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)) {
@@ -108,6 +119,7 @@ impl Projects {
             project.has_singletons = project.singletons().count() > 0;
             project.is_at_rest = false;
         }
+        true
     }
 
     pub(super) fn outdate_all(&mut self) {

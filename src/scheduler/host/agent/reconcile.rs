@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::data_gate::DataGate;
-use super::fence_note::FenceNote;
+use super::guard_note::GuardNote;
 use super::handover::Handovers;
 use super::holds::Holds;
 use super::images::{Readiness, Templates};
@@ -48,7 +48,7 @@ pub(super) struct Reconciler<R> {
     /// `None` if this host takes no part in `x-standby`.
     gates: Option<watch::Receiver<Gates>>,
     data_gate: DataGate<R>,
-    fence_note: FenceNote<R>,
+    guard_note: GuardNote<R>,
     holds: Holds,
     /// When all projects are compared next.
     compare_all_at: Instant,
@@ -63,7 +63,7 @@ impl<R: Runtime> Reconciler<R> {
             (Templates::new(Arc::clone(&runtime), client), Work::new(Arc::clone(&runtime)));
         Self {
             data_gate: DataGate::new(Arc::clone(&runtime)),
-            fence_note: FenceNote::read(Arc::clone(&runtime)),
+            guard_note: GuardNote::read(Arc::clone(&runtime)),
             runtime,
             templates,
             work,
@@ -85,7 +85,7 @@ impl<R: Runtime> Reconciler<R> {
         mut desired: watch::Receiver<Desired>,
         observed: &watch::Sender<Observed>,
     ) {
-        let mut projects = Projects::with_fenced(self.fence_note.stored());
+        let mut projects = Projects::with_fenced(self.guard_note.stored());
         loop {
             // A step that has ended counts only if the list of containers is read after it.
             self.work.collect();
@@ -182,8 +182,12 @@ impl<R: Runtime> Reconciler<R> {
         if let Some(statuses) = &desired.earlier_statuses {
             projects.resume(statuses);
         }
-        projects.follow_assignments(assignments);
-        self.fence_note.follow(projects.fenced());
+        if projects.follow_assignments(assignments) {
+            self.guard_note.want(projects.guarded());
+        }
+        if self.guard_note.store() {
+            self.wake_by(now + ENGINE_PAUSE);
+        }
         let mut statuses = BTreeMap::new();
         for (name, project) in projects.due(now) {
             let status = self.review(name, project, desired);

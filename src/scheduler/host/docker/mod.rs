@@ -19,6 +19,7 @@
 
 mod anonymous;
 mod bindings;
+mod boot;
 mod cgroup;
 mod create;
 mod deliver;
@@ -54,6 +55,7 @@ mod usage;
 mod volumes;
 mod watch;
 
+pub use boot::Boot;
 pub use dial::connect_to_port;
 pub use runtime::{Docker, DockerOptions};
 pub use store_ports::{StorePorts, StoreUser};

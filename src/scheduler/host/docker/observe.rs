@@ -74,6 +74,7 @@ pub(super) struct WritableFile {
 
 /// A container as the Engine has described it.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Observed {
     pub(super) container: Container,
     pub(super) notes: MountNotes,
@@ -90,6 +91,8 @@ pub(super) struct Observed {
     killed_at: Option<u64>,
     /// How often the Engine has restarted it since the last order to start.
     restart_count: u32,
+    /// Whether the Engine has given up its restart policy, because the driver of a network has refused it.
+    is_refused: bool,
     /// Whether the Engine has failed to start it.
     pub(super) has_error: bool,
     /// Whether its restart policy is `unless-stopped`.
@@ -189,6 +192,9 @@ impl Observed {
             stopped_at: 0,
             killed_at: None,
             restart_count: found.restart_count.and_then(|count| count.try_into().ok()).unwrap_or(0),
+            is_refused: policy.is_some_and(|policy| {
+                !matches!(policy, RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)
+            }) && state.error.as_deref().is_some_and(overlay::is_refusal),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
             restarts_unless_stopped: policy == Some(RestartPolicyNameEnum::UNLESS_STOPPED),
         }
@@ -293,7 +299,9 @@ impl Observed {
         // signal for a stop, but 255 shows that the container has run until the power was cut.
         let was_stopped_by_hand =
             self.restarts_unless_stopped && !self.has_error && report.exit_code != 255;
-        if report.phase != Phase::Exited || self.was_out_of_memory || was_stopped_by_hand {
+        if report.phase == Phase::Exited && self.is_refused {
+            return true;
+        } else if report.phase != Phase::Exited || self.was_out_of_memory || was_stopped_by_hand {
             return false;
         } else if let Some(seen) =
             before.filter(|earlier| earlier.container.report.phase == Phase::Exited)
@@ -417,6 +425,20 @@ mod tests {
                 "State": { "Status": "exited", "ExitCode": code, "Error": error } });
             let seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON);
             assert_eq!(seen.was_interrupted(None, reboot), expected, "{code} {error}");
+        }
+    }
+
+    #[test]
+    fn a_restart_that_the_driver_has_refused_is_owed_at_any_time() {
+        for (policy, error, expected) in [
+            ("always", "portolan refuses", true),
+            ("no", "portolan refuses", false),
+            ("always", "no such file", false),
+        ] {
+            let found = json!({ "HostConfig": { "RestartPolicy": { "Name": policy } },
+                "State": { "Status": "exited", "ExitCode": 128, "Error": error } });
+            let seen = Observed::new(&serde_json::from_value(found).unwrap(), NOON);
+            assert_eq!(seen.was_interrupted(Some(&seen), None), expected, "{policy} {error}");
         }
     }
 

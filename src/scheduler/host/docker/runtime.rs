@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::atomic_file::AtomicFile;
 use base::docker_log;
 use base::time;
 use bollard::models::ContainerInspectResponse;
@@ -30,6 +29,7 @@ use overlay::Overlay;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::boot;
 use super::create::join_networks;
 use super::engine::{Engine, Result, failure, is_conflict};
 use super::files::Folders;
@@ -41,12 +41,9 @@ use super::watch::Cache;
 use super::{hooks, luggage, observe, pre_start, set_aside};
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, Fenced, Inventory, ReplacedContainer, Runtime, RuntimeError,
+    Container, Containers, Creation, Guarded, Inventory, ReplacedContainer, Runtime, RuntimeError,
     Volumes, by_project,
 };
-
-/// The file with the [`Fenced`] instances, as JSON.
-const FENCED_FILE: &str = "fenced.json";
 
 /// How long a start waits until the container's names are in the store.
 const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -345,18 +342,14 @@ impl Runtime for Docker {
         self.write_stamps(volumes, stamp).await
     }
 
-    fn remembered_fenced(&self) -> Fenced {
-        let stored = std::fs::read(self.options.files.root().join(FENCED_FILE));
-        stored.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+    fn remembered_guarded(&self) -> Guarded {
+        boot::read_guarded(self.options.files.root())
     }
 
-    async fn remember_fenced(&self, fenced: Fenced) -> Result {
-        let path = self.options.files.root().join(FENCED_FILE);
-        self.on_disk("note the fenced containers", move || {
-            std::fs::create_dir_all(path.with_file_name(""))?;
-            AtomicFile::new(&path).write(serde_json::to_vec(&fenced)?)
-        })
-        .await
+    async fn remember_guarded(&self, guarded: Guarded) -> Result {
+        let root = self.options.files.root().to_owned();
+        self.on_disk("note the guarded containers", move || boot::write_guarded(&root, &guarded))
+            .await
     }
 
     fn has_restored_volumes(&self, project: &str, service: &str, number: u32) -> bool {

@@ -26,6 +26,7 @@ pub(super) fn describe(container: &ContainerInspectResponse) -> Option<ReplacedC
         id: container.id.clone()?,
         project: label(container, labels::PROJECT)?.to_owned(),
         since: rest.strip_prefix(INFIX)?.parse().ok()?,
+        is_running: container.state.as_ref().is_some_and(|state| state.running == Some(true)),
     })
 }
 

@@ -16,7 +16,8 @@ use super::machine::{DiskImage, Machine, Run};
 use super::program::Program;
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, Fenced, FoundVolume, Inventory, Runtime, RuntimeError, Volumes,
+    Container, Containers, Creation, FoundVolume, Guarded, Inventory, Runtime, RuntimeError,
+    Volumes,
 };
 
 type Result<T> = std::result::Result<T, RuntimeError>;
@@ -209,13 +210,13 @@ impl Runtime for Engine {
         Arc::new(all.collect())
     }
 
-    fn remembered_fenced(&self) -> Fenced {
-        self.machine.lock().fenced.clone()
+    fn remembered_guarded(&self) -> Guarded {
+        self.machine.lock().guarded.clone()
     }
 
-    async fn remember_fenced(&self, fenced: Fenced) -> Result<()> {
+    async fn remember_guarded(&self, guarded: Guarded) -> Result<()> {
         self.read(|_| ())?;
-        self.machine.lock().fenced = fenced;
+        self.machine.lock().guarded = guarded;
         Ok(())
     }
 

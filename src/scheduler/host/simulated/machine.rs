@@ -12,7 +12,7 @@ use super::pool::{Files, Pool};
 use super::program::Program;
 use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
 use crate::Candidates;
-use crate::runtime::{Container, Containers, Creation, Fenced, RuntimeError, by_project};
+use crate::runtime::{Container, Containers, Creation, Guarded, RuntimeError, by_project};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -42,8 +42,6 @@ pub struct Run {
     pub started: Instant,
     /// When it became healthy.
     pub healthy: Option<Instant>,
-    /// Whether the agent has started it. Otherwise the engine has, for its restart policy.
-    pub is_ordered: bool,
     /// When it ended, and its exit code.
     pub ended: Option<(Instant, i64)>,
 }
@@ -53,6 +51,7 @@ pub struct Run {
 pub struct DiskImage {
     held: BTreeMap<String, Held>,
     volumes: BTreeMap<String, Volume>,
+    guarded: Guarded,
 }
 
 #[derive(Clone)]
@@ -91,7 +90,7 @@ pub(super) struct Machine {
     /// The ids of the containers whose present run an order has begun, and of those that shall hand their role over.
     pub ordered: BTreeSet<String>,
     pub handovers: BTreeSet<String>,
-    pub fenced: Fenced,
+    pub guarded: Guarded,
     held: BTreeMap<String, Held>,
     /// The containers of `held`, in the order of their ids. Each change keeps this and `next_event` current, because a
     /// thousand hosts share the processors of one test.
@@ -266,9 +265,6 @@ impl Machine {
             }
             held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
             self.ordered.insert(id.to_owned());
-            if let Some(run) = self.runs.last_mut() {
-                run.is_ordered = true;
-            }
         }
         self.relist(id);
         Ok(())
@@ -364,7 +360,7 @@ impl Machine {
             (report.phase, report.exit_code, report.is_serving) =
                 (Phase::Exited, FOUND_DEAD, false);
         }
-        DiskImage { held, volumes: self.volumes.by_name.clone() }
+        DiskImage { held, volumes: self.volumes.by_name.clone(), guarded: self.guarded.clone() }
     }
 
     /// Puts another disk into a host without power, and returns the one that it had.
@@ -372,7 +368,7 @@ impl Machine {
         let held = std::mem::replace(&mut self.held, image.held);
         let volumes = std::mem::replace(&mut self.volumes.by_name, image.volumes);
         self.relist_all();
-        DiskImage { held, volumes }
+        DiskImage { held, volumes, guarded: std::mem::replace(&mut self.guarded, image.guarded) }
     }
 
     /// Removes the containers that don't run, and with `volumes` the volumes that no container has.
@@ -408,7 +404,13 @@ impl Machine {
         self.is_off = false;
         self.lacks_power = false;
         for held in self.held.values_mut() {
-            if held.container.was_interrupted && held.is_restarted_by_engine(&self.pool) {
+            let name = &held.container.instance;
+            let is_refused = held.program.is_on_overlay
+                && (self.guarded.is_fenced(name) || self.guarded.with_data.contains(name));
+            if held.container.was_interrupted
+                && !is_refused
+                && held.is_restarted_by_engine(&self.pool)
+            {
                 held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
             }
         }
@@ -494,7 +496,6 @@ impl Held {
             files: files.collect(),
             started: now,
             healthy: None,
-            is_ordered: false,
             ended: None,
         });
     }

@@ -34,6 +34,9 @@ pub struct Program {
     /// Whether it listens on no port.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_port: bool,
+    /// Whether it is in a network of the cluster, whose driver can refuse its start after a boot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_overlay: bool,
     /// Whether its `pre_stop` fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failing_hook: bool,

@@ -2,7 +2,7 @@
 //!
 //! As in Docker Compose, the steps run once for a service, and only if no copy of its present version runs. So they
 //! run for a new version and after `stop`, but not for a further copy or a restart. Nor do they run in a
-//! rollback, because an old migration can't undo a new one.
+//! rollback or after it, because an old migration can't undo a new one.
 
 use fleet_types::{Goal, Service, Standing, Wanted};
 
@@ -24,7 +24,8 @@ pub(super) enum PreStart {
 
 impl PreStart {
     pub(super) fn of(view: &PlanningView<'_>, name: &str, service: &Service) -> Self {
-        if !service.has_pre_start || service.goal != Goal::Running || service.is_restoring {
+        let is_old = service.is_restoring || service.is_restored;
+        if !service.has_pre_start || service.goal != Goal::Running || is_old {
             return Self::Done;
         }
 

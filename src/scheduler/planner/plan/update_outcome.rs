@@ -52,6 +52,7 @@ pub(super) fn roll_back(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool 
             restored_copy: service.restored_copy,
             rollback: service.rollback,
             is_restoring: true,
+            is_restored: true,
             setback: Some(Setback {
                 revision,
                 why: why.sentence(),

@@ -53,6 +53,9 @@ fn a_rollback_runs_no_step_of_the_old_version() {
     fleet.up(&web(2, 2));
     assert_eq!(runs(&mut fleet, &Change::Rollback(None)), 0);
     assert_eq!(fleet.project().services["web"].template, first);
+
+    fleet.change(&Change::Stop([].into()));
+    assert_eq!(runs(&mut fleet, &Change::Start([].into())), 0);
     assert_eq!(runs(&mut fleet, &Fleet::deployment(&web(3, 2))), 1);
 }
 

@@ -225,6 +225,9 @@ pub struct Service {
     pub has_worked: bool,
     /// Whether its copies are going back to an earlier version.
     pub is_restoring: bool,
+    /// Whether a rollback has brought this version back, and no `up` has deployed it since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
     /// Why the last update has failed.
     pub setback: Option<Setback>,
 }

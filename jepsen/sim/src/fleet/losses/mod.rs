@@ -5,6 +5,7 @@
 //! - A host boots with an empty disk, and later gets its own back.
 //! - A host boots from an older image of its disk, and later gets its own back.
 //! - The project is stopped, and all hosts are pruned. If that takes the volumes too, the operator gives them up.
+//! - The host of a worker loses its power, and boots after the failover.
 //! - The hosts of two jobs and of a worker are cut off during an update, while the servers suffer their faults.
 //!
 //! While data is missing, `status` must say so. After each mishap, the project must run again. `rules` judges the runs.
@@ -55,6 +56,7 @@ enum Mishap {
     OlderDisk,
     Prune,
     Cut,
+    PowerCut,
 }
 
 /// What the operator has done.
@@ -126,13 +128,17 @@ impl Scenario {
         self.update(Duration::from_secs(1)).await?;
         self.converge().await?;
 
-        let mut mishaps = [Mishap::EmptyDisk, Mishap::OlderDisk, Mishap::Prune, Mishap::Cut];
+        let mut mishaps =
+            [Mishap::EmptyDisk, Mishap::OlderDisk, Mishap::Prune, Mishap::Cut, Mishap::PowerCut];
         mishaps.shuffle(&mut self.rng);
         for mishap in mishaps {
+            // A host needs a moment to note what it has to guard.
+            sleep(Duration::from_secs(2)).await;
             tracing::info!(?mishap, "the next mishap");
             let result = match mishap {
                 Mishap::EmptyDisk => self.lose_disk().await,
                 Mishap::OlderDisk => self.set_back().await,
+                Mishap::PowerCut => self.cut_power_of_worker().await,
                 Mishap::Prune => self.prune().await,
                 Mishap::Cut => self.cut_during_jobs(nemesis).await,
             };
@@ -180,6 +186,20 @@ impl Scenario {
         sleep(Duration::from_secs([1, 4, 25][self.rng.random_range(0..3)])).await;
         host.start();
         before
+    }
+
+    async fn cut_power_of_worker(&mut self) -> Result<(), String> {
+        let host = self.host_of(WORKER).ok_or("the worker doesn't run")?;
+        self.hosts[host].kill();
+        self.hosts[host].engine.cut_power();
+        let deadline = time::now() + CONVERGENCE_MAX;
+        while self.host_of(WORKER).is_none() {
+            wait(deadline, "the worker never fails over").await?;
+        }
+
+        self.count("workers_rebooted");
+        self.hosts[host].start();
+        Ok(())
     }
 
     async fn prune(&mut self) -> Result<(), String> {
@@ -245,6 +265,7 @@ impl Scenario {
             let program = Program {
                 name: name.to_owned(),
                 version: self.version,
+                is_on_overlay: true,
                 has_no_port: is_job || name == WORKER,
                 exits_after: is_job.then_some(job_length),
                 stops_after: Duration::from_millis(self.rng.random_range(1..1_500)),

@@ -1,0 +1,101 @@
+//! Starts the containers that the driver of the networks has refused, and has it refuse them during a [`Boot`].
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use access::Identity;
+use base::lifecycle::Tasks;
+use host::Boot;
+use overlay::Overlay;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::local::LocalNode;
+use super::tunnels::FILES;
+
+/// How long containers with data wait for the servers. After that, a longer outage is worse than the small risk of an older disk.
+const SERVERS_WAIT: Duration = Duration::from_mins(1);
+/// The time between two looks at whether the Engine still runs. Workers fail over only after it has been gone for a minute.
+const ENGINE_PAUSE: Duration = Duration::from_secs(5);
+/// The same while it is gone.
+const RETURN_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) fn read(data_dir: &Path) -> Boot {
+    Boot::read(&data_dir.join(FILES))
+}
+
+/// Call it before the driver answers.
+pub(super) fn start_containers(local: &LocalNode, overlay: &Overlay, tasks: &Tasks) {
+    let boot = read(&local.data_dir);
+    let is_booting = boot.is_under_way();
+    overlay.set_booting(is_booting);
+
+    let (data_dir, identity, overlay) =
+        (local.data_dir.clone(), local.identity.clone(), overlay.clone());
+    tasks.spawn_until_shutdown(async move {
+        if is_booting {
+            await_engine(&overlay).await;
+        }
+        Boot::pass();
+        tokio::join!(
+            start_unguarded(&overlay, &boot),
+            start_without_servers(&overlay, boot.clone(), &identity),
+            follow_engine(&overlay, data_dir),
+        );
+    });
+}
+
+pub(super) async fn start_unguarded(overlay: &Overlay, boot: &Boot) {
+    Box::pin(docker::restart_refused(overlay, &|container| boot.guards(container))).await;
+}
+
+async fn await_engine(overlay: &Overlay) {
+    Box::pin(docker::await_engine(overlay)).await;
+    overlay.set_booting(false);
+}
+
+async fn start_without_servers(overlay: &Overlay, boot: Boot, identity: &Identity) {
+    sleep(SERVERS_WAIT).await;
+    let is_alone = || identity.report().is_some_and(|report| !report.is_confirmed);
+    if boot.has_data() && is_alone() {
+        tracing::warn!("no server answers, so containers start without a check of their data");
+        // A start may be tried for minutes. Once a server has answered, the reconciler decides.
+        let workers = boot.only_workers();
+        let is_left = |container: &_| workers.guards(container) || !is_alone();
+        Box::pin(docker::restart_refused(overlay, &is_left)).await;
+    }
+}
+
+/// An Engine that starts again has the same data, but its workers may run elsewhere by then.
+async fn follow_engine(overlay: &Overlay, data_dir: PathBuf) {
+    let mut has_run = false;
+    loop {
+        sleep(ENGINE_PAUSE).await;
+        // A disk that stalls must not hold up other tasks.
+        let folder = data_dir.clone();
+        let Ok(boot) = spawn_blocking(move || read(&folder).only_workers()).await else { continue };
+        if !boot.has_workers() {
+            continue;
+        }
+
+        if docker::engine_runs() {
+            has_run = true;
+        } else if has_run {
+            overlay.set_booting(true);
+            while !docker::engine_runs() {
+                sleep(RETURN_PAUSE).await;
+            }
+            await_engine(overlay).await;
+            tokio::select! {
+                () = start_unguarded(overlay, &boot) => {}
+                () = until_engine_stops() => {}
+            }
+        }
+    }
+}
+
+async fn until_engine_stops() {
+    while docker::engine_runs() {
+        sleep(ENGINE_PAUSE).await;
+    }
+}
