@@ -242,7 +242,9 @@ impl Docker {
                 let why = error.to_string();
                 let error = fleet_types::redact::cause(&why);
                 tracing::warn!(container = observed.instance, error, "a hook has failed");
-                if matches!(pace, Pace::UnlessHookFails(_)) && runs_on(engine, container).await? {
+                if matches!(pace, Pace::UnlessHookFails(_))
+                    && hooks::outlives(engine, container).await?
+                {
                     self.cache.lock().exit_signs.entry(id.clone()).or_default().stop_began = None;
                     return Err(RuntimeError::NotStopped(format!(
                         "{why}; the container keeps running"
@@ -606,17 +608,6 @@ pub(super) fn is_of_scheduler(found: &ContainerInspectResponse) -> bool {
     label(found, labels::INSTANCE).is_some_and(|name| observe::name(found).ends_with(name))
         || label(found, labels::COMPOSE_IMAGE) == found.image.as_deref()
         || set_aside::describe(found).is_some()
-}
-
-/// Whether a container is still in the run that this description has. A hook also fails if its container is killed.
-async fn runs_on(engine: &Engine, before: &ContainerInspectResponse) -> Result<bool> {
-    let now = engine.inspect(before.id.as_deref().unwrap_or_default()).await?;
-    let [before, now] = [Some(before), now.as_ref()].map(|found| {
-        found
-            .map(|found| Observed::new(found, 0).container.report)
-            .map(|report| (report.phase, report.started_at))
-    });
-    Ok(before == now)
 }
 
 fn is_running(container: &ContainerInspectResponse) -> bool {
