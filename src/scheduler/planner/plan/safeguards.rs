@@ -57,7 +57,7 @@ pub(super) fn update<'a>(
     }
 }
 
-/// Whether a failover could start an only replica elsewhere. One without a restart policy may be a job, and waits for its host.
+/// Whether a failover could start an only replica elsewhere. One that may end could be a job, and waits for its host.
 fn needs_fence<'a>(
     view: &PlanningView<'a>,
     host: &str,
@@ -68,7 +68,7 @@ fn needs_fence<'a>(
     let may_fail_over = is_only_replica(service)
         && !service.allows_several_writers
         && !service.is_singleton
-        && service.restart != Restart::Never
+        && service.restart == Restart::Always
         && !service.has_copy_volumes()
         && instance.needed_anonymous.is_empty();
     may_fail_over

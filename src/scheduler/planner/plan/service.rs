@@ -444,11 +444,11 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             return Some(Immovable::JobBegun(name));
         }
 
-        // Nothing tells a job from a worker without a restart policy. A drain or a removal says that the host is gone.
+        // Nothing tells a job from a worker that may end. A drain or a removal says that the host is gone.
         let is_silent = standing == Standing::Lost && !view.state.is_drained(host);
         let is_free = self.pins.of(instance.number).is_none_or(|pin| !pin.is_fixed);
         let may_be_job = is_only_replica(service)
-            && service.restart == Restart::Never
+            && service.restart != Restart::Always
             && !service.is_singleton
             && !service.allows_several_writers
             && !report.listens();

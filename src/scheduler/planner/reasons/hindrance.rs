@@ -93,8 +93,8 @@ pub(crate) enum Immovable<'a> {
     )]
     JobBegun(&'a str),
     #[error(
-        "it has neither a restart policy nor a port, so it may be a job that must not run twice; if that host is really off, \
-         \"portolan compose up -d {0}\" starts it again elsewhere. With a restart policy, it fails over by itself"
+        "it has no port and may end, so it may be a job that must not run twice; if that host is really off, \
+         \"portolan compose up -d {0}\" starts it again elsewhere. With \"restart: always\", it fails over by itself"
     )]
     MayBeJob(&'a str),
     #[error("this only replica listens on no port, and may still run there")]

@@ -4,7 +4,8 @@ use fleet_types::api::Change;
 use fleet_types::reasons::{Hold, LostData, Reason};
 use fleet_types::volumes::VolumeChange;
 use fleet_types::{
-    Exit, FailedHook, Feature, Goal, Instance, Phase, Report, RolloutStatus, Summary, Wanted,
+    Exit, FailedHook, Feature, Goal, Instance, Phase, Report, Restart, RolloutStatus, Summary,
+    Wanted,
 };
 use serde_json::{Value, json};
 
@@ -110,6 +111,7 @@ fn an_only_replica_without_a_port_is_not_replaced_while_it_may_run() {
         (json!({"restart": "always", "allows_several_writers": true}), true, [false, false]),
         (json!({}), false, [false, false]),
         (json!({}), true, [true, true]),
+        (json!({"restart": Restart::OnFailure}), true, [true, true]),
     ] {
         let mut fleet = fleet(&app);
         fleet.report(APP).has_no_port = has_no_port;
