@@ -15,7 +15,7 @@ use super::tunnels::FILES;
 
 /// How long containers with data wait for the servers. After that, a longer outage is worse than the small risk of an older disk.
 const SERVERS_WAIT: Duration = Duration::from_mins(1);
-/// The time between two looks at whether the Engine still runs. Workers fail over only after it has been gone for a minute.
+/// The time between two looks at whether the Engine still runs. No worker fails over in so short a time.
 const ENGINE_PAUSE: Duration = Duration::from_secs(5);
 /// The same while it is gone.
 const RETURN_PAUSE: Duration = Duration::from_millis(500);
@@ -66,7 +66,7 @@ async fn start_without_servers(overlay: &Overlay, boot: Boot, identity: &Identit
     }
 }
 
-/// An Engine that starts again has the same data, but its workers may run elsewhere by then.
+/// An Engine that starts again has the same data, but its workers may run elsewhere if the host was also cut off.
 async fn follow_engine(overlay: &Overlay, data_dir: PathBuf) {
     let mut has_run = false;
     loop {
