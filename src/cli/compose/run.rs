@@ -108,7 +108,8 @@ impl Run {
         let key = format!("{}-run-{:012x}", self.service, random() >> 16);
         self.add_one_off(invocation, &mut project, &key, streams)?;
         let (fleet, name) = (&invocation.fleet()?, &project.name);
-        let snapshot = FleetSnapshot::read_for_deployment(fleet, name, invocation.dry_run).await?;
+        let snapshot =
+            FleetSnapshot::read_for_deployment(fleet, &project, invocation.dry_run).await?;
         if snapshot.former_host.is_some() {
             bail!(
                 "Docker Compose runs the project {}; \"portolan compose up\" takes it over",

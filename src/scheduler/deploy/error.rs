@@ -44,11 +44,11 @@ pub enum DeployError {
     )]
     TwoFormerHosts { project: String, one: String, other: String },
     #[error(
-        "Docker Compose has changed the project {project} on {}, and that host has not reported it yet. \
+        "The containers or volumes of the project {project} have changed on {}, and that host has not reported it yet. \
          Run this command again",
         printable(host)
     )]
-    FormerHostLate { project: String, host: String },
+    ReportLate { project: String, host: String },
     #[error(
         "The project {project} was deployed from {}, and seems to be another application whose folder has the same \
          name. Nothing has changed. To keep the two apart, give this one its own \"name:\" in its Compose file. If it \

@@ -36,7 +36,7 @@ mod error;
 mod fake_engine;
 mod files;
 mod fleet;
-mod former_containers;
+mod fresh_reports;
 #[cfg(test)]
 mod harm_tests;
 mod health;

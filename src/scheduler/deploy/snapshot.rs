@@ -15,7 +15,7 @@ use fleet_types::{DataHome, Phase};
 use crate::error::DeployError;
 use crate::files::{Edit, Files};
 use crate::fleet::Fleet;
-use crate::former_containers::wait_for_reports;
+use crate::fresh_reports::wait_for_reports;
 use crate::health::check_health_checks;
 use crate::images::{self, Keychain, Notice, local_engine};
 use crate::ownership::origin_of;
@@ -111,11 +111,16 @@ impl FleetSnapshot {
     /// # Errors
     ///
     /// Also if no host is up, except in a dry run, and if it is unclear which host has the project's data.
-    pub async fn read_for_deployment(fleet: &Fleet, name: &str, is_dry_run: bool) -> Result<Self> {
+    pub async fn read_for_deployment(
+        fleet: &Fleet,
+        project: &Project,
+        is_dry_run: bool,
+    ) -> Result<Self> {
+        let name = project.name.as_str();
         let mut snapshot = Self::read(fleet, name).await?;
         if snapshot.stored.is_none() {
             let reread = async || fleet.hosts().await;
-            wait_for_reports(&mut snapshot.hosts, name, fleet, reread).await?;
+            wait_for_reports(&mut snapshot.hosts, project, fleet, reread).await?;
         }
 
         let FleetView { hosts, server, .. } = &snapshot.hosts;

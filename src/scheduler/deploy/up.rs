@@ -108,7 +108,8 @@ impl<'a> Up<'a> {
     /// Those of [`FleetSnapshot::read_for_deployment`], and if only a part of a project would be taken over.
     pub async fn read(&self, fleet: &Fleet) -> Result<FleetSnapshot> {
         let (name, is_dry_run) = (&self.selected.name, self.options.manner.is_dry_run);
-        let snapshot = FleetSnapshot::read_for_deployment(fleet, name, is_dry_run).await?;
+        let snapshot =
+            FleetSnapshot::read_for_deployment(fleet, &self.selected, is_dry_run).await?;
         if snapshot.former_host.is_some() && !self.options.services.is_empty() {
             return Err(DeployError::PartialTakeOver { project: name.clone() }.into());
         }

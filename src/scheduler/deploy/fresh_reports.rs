@@ -1,17 +1,19 @@
-//! Makes sure that the fleet knows the containers of Docker Compose before a project's first deployment.
+//! Makes sure that the fleet knows a project's containers and volumes before its first deployment.
 //!
-//! A host reports them a moment after they change, and a script runs `docker compose up` or `down` right before
-//! our `up`. With an outdated report, `up` would ask to take over containers that are gone, or it would start
-//! the project beside its running containers, without their volumes. So the Engines are asked too. The planner
-//! reads the same reports, and therefore their answers can't simply replace the reports here.
+//! A host reports them a moment after they change, and a script runs `docker compose up`, `down -v` or `docker volume create` right
+//! before our `up`. With an outdated report, `up` would ask to take over containers that are gone, tie a service to a volume that
+//! is gone, or start the project without its data. So the Engines are asked too. The planner reads the same reports, and therefore
+//! their answers can't simply replace the reports here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use bollard::models::ContainerSummary;
-use bollard::query_parameters::ListContainersOptions;
+use bollard::models::{ContainerSummary, Volume};
+use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
+use compose::Project;
 use engines::Engines;
+use engines::volumes::is_unprunable;
 use fleet_types::api::{FleetView, HostView};
 use fleet_types::labels;
 use futures::stream::{self, StreamExt as _};
@@ -19,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::DeployError;
 
-/// How long an Engine may take to list the containers.
+/// How long an Engine may take to list the containers and volumes.
 const LIST_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of Engines that are asked at the same time.
 const LISTS_MAX: usize = 32;
@@ -34,10 +36,10 @@ type Containers = BTreeMap<String, String>;
 ///
 /// # Errors
 ///
-/// Those of `reread`, and [`DeployError::FormerHostLate`].
+/// Those of `reread`, and [`DeployError::ReportLate`].
 pub(crate) async fn wait_for_reports(
     fleet: &mut FleetView,
-    project: &str,
+    project: &Project,
     engines: &dyn Engines,
     reread: impl AsyncFn() -> Result<FleetView>,
 ) -> Result<()> {
@@ -46,15 +48,15 @@ pub(crate) async fn wait_for_reports(
         return Ok(());
     }
 
-    // Any host may have got the containers a moment ago, so all are asked once.
+    // Any host may have changed a moment ago, so all are asked once.
     let deadline = Instant::now() + REPORT_MAX;
     let mut asked: Vec<_> = fleet.hosts.keys().cloned().collect();
     loop {
         asked = outdated_hosts(fleet, asked, project, engines).await;
         let Some(host) = asked.first() else { return Ok(()) };
         if Instant::now() >= deadline {
-            let project = project.to_owned();
-            return Err(DeployError::FormerHostLate { project, host: host.clone() }.into());
+            let project = project.name.clone();
+            return Err(DeployError::ReportLate { project, host: host.clone() }.into());
         }
 
         sleep(PAUSE).await;
@@ -62,13 +64,13 @@ pub(crate) async fn wait_for_reports(
     }
 }
 
-/// Returns those of `hosts` whose Engines have other containers of the project than they have reported.
+/// Returns those of `hosts` whose Engines have other containers or volumes of the project than they have reported.
 ///
 /// If an Engine doesn't answer, the report of its host counts.
 async fn outdated_hosts(
     fleet: &FleetView,
     hosts: Vec<String>,
-    project: &str,
+    project: &Project,
     engines: &dyn Engines,
 ) -> Vec<String> {
     let comparisons = stream::iter(hosts).map(async |name| {
@@ -77,19 +79,40 @@ async fn outdated_hosts(
             return None;
         }
 
-        let listed = timeout(LIST_MAX, Box::pin(list(engines, &name, project))).await.ok()??;
-        let reported = view.host.foreign_projects.get(project).cloned().unwrap_or_default();
-        (of_docker_compose(listed, view) != reported).then_some(name)
+        let lists = Box::pin(list(engines, &name, &project.name));
+        let (containers, volumes) = timeout(LIST_MAX, lists).await.ok()??;
+        let reported = view.host.foreign_projects.get(&project.name).cloned().unwrap_or_default();
+        let is_fresh = of_docker_compose(containers, view) == reported
+            && project.volumes.values().all(|volume| is_reported(&volume.name, &volumes, view));
+        (!is_fresh).then_some(name)
     });
     let outdated: Vec<_> = comparisons.buffer_unordered(LISTS_MAX).collect().await;
     outdated.into_iter().flatten().collect()
 }
 
-async fn list(engines: &dyn Engines, host: &str, project: &str) -> Option<Vec<ContainerSummary>> {
+async fn list(
+    engines: &dyn Engines,
+    host: &str,
+    project: &str,
+) -> Option<(Vec<ContainerSummary>, Vec<Volume>)> {
     let label = format!("{}={project}", labels::COMPOSE_PROJECT);
     let filters = Some([("label".to_owned(), vec![label])].into());
     let options = ListContainersOptions { all: true, filters, ..Default::default() };
-    engines.connect(host).await.ok()?.list_containers(Some(options)).await.ok()
+    let docker = engines.connect(host).await.ok()?;
+    let containers = docker.list_containers(Some(options)).await.ok()?;
+    let volumes = docker.list_volumes(None::<ListVolumesOptions>).await.ok()?.volumes;
+    Some((containers, volumes.unwrap_or_default()))
+}
+
+/// Whether a host's report and its Engine agree that a volume exists, or that it doesn't.
+fn is_reported(name: &str, listed: &[Volume], view: &HostView) -> bool {
+    let is_in_report = view.host.volumes.contains_key(name);
+    let Some(found) = listed.iter().find(|volume| volume.name == name) else {
+        return !is_in_report;
+    };
+
+    // Options can lead into the pool of a standby. The host leaves such a volume out while the data is elsewhere.
+    is_in_report || !(found.options.is_empty() || is_unprunable(&found.options))
 }
 
 /// Leaves out the fleet's own containers, as the host does in its report.
@@ -119,8 +142,8 @@ mod tests {
     use super::*;
     use crate::fake_engine;
 
-    /// Only the Engine of this host answers, with these containers.
-    struct OneEngine(&'static str, Value, Tasks);
+    /// Only the Engine of this host answers, with these containers and volumes.
+    struct OneEngine(&'static str, Value, Value, Tasks);
 
     impl Engines for OneEngine {
         fn connect<'a>(
@@ -128,10 +151,13 @@ mod tests {
             host: &'a str,
         ) -> BoxFuture<'a, Result<bollard::Docker, bollard::errors::Error>> {
             let answers = host == self.0;
-            let containers = self.1.clone();
-            fake_engine::connect(&self.2, move |path| {
-                let is_list = path.ends_with("/containers/json");
-                let body = if is_list { containers.clone() } else { json!({"ApiVersion": "1.45"}) };
+            let (containers, volumes) = (self.1.clone(), self.2.clone());
+            fake_engine::connect(&self.3, move |path| {
+                let body = match path.rsplit('/').next() {
+                    Some("json") => containers.clone(),
+                    Some("volumes") => json!({"Volumes": volumes}),
+                    _ => json!({"ApiVersion": "1.45"}),
+                };
                 answers.then_some(body)
             })
         }
@@ -166,7 +192,10 @@ mod tests {
             Ok(if count.get() < 3 { before.clone() } else { after.clone() })
         };
         let mut fleet = before.clone();
-        wait_for_reports(&mut fleet, "shop", engine, reread).await?;
+        let data = compose::Volume { name: "shop_data".to_owned(), ..Default::default() };
+        let volumes = [("data".to_owned(), data)].into();
+        let project = Project { name: "shop".to_owned(), volumes, ..Project::default() };
+        wait_for_reports(&mut fleet, &project, engine, reread).await?;
         assert_eq!(&fleet, after);
         Ok(count.get())
     }
@@ -180,9 +209,33 @@ mod tests {
             ("up on a host that is no server", "h2", running.clone(), &[], &["shop-db-1"]),
             ("rename", "h2", running, &["shop_db_1"], &["shop-db-1"]),
         ] {
-            let engine = OneEngine(host, listed, Tasks::new());
+            let engine = OneEngine(host, listed, json!([]), Tasks::new());
             let count = readings(&engine, fleet(host, before), &fleet(host, after)).await;
             assert_eq!(count.unwrap(), 3, "{what}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deployment_waits_until_a_host_has_reported_the_volumes_of_the_project() {
+        let volume = |name: &str, options: Value| json!([{"Name": name, "Driver": "local", "Mountpoint": "", "Labels": {}, "Scope": "local", "Options": options}]);
+        let reporting = |is_reported: bool| {
+            let mut fleet = fleet("h2", &[]);
+            let volumes = &mut fleet.hosts.get_mut("h2").unwrap().host.volumes;
+            volumes.extend(is_reported.then(|| ("shop_data".to_owned(), None)));
+            fleet
+        };
+
+        for (what, listed, before, after, expected) in [
+            ("removed", json!([]), true, false, 3),
+            ("created", volume("shop_data", json!({})), false, true, 3),
+            ("restored", volume("shop_data", json!({"size": "0"})), false, true, 3),
+            ("known", volume("shop_data", json!({})), true, true, 0),
+            ("of another project", volume("blog_data", json!({})), false, false, 0),
+            ("in a closed pool", volume("shop_data", json!({"o": "bind"})), false, false, 0),
+        ] {
+            let engine = OneEngine("h2", json!([]), listed, Tasks::new());
+            let count = readings(&engine, reporting(before), &reporting(after)).await;
+            assert_eq!(count.unwrap(), expected, "{what}");
         }
     }
 
@@ -190,17 +243,18 @@ mod tests {
     async fn own_containers_one_offs_and_silent_engines_cause_no_wait() {
         let listed =
             json!([container("shop-db-1", "False", "id-h1"), container("shop-db-run", "True", "")]);
-        let engine = OneEngine("h1", listed, Tasks::new());
+        let engine = OneEngine("h1", listed, json!([]), Tasks::new());
         let reported = fleet("h2", &["shop-db-1"]);
         assert_eq!(readings(&engine, reported.clone(), &reported).await.unwrap(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_report_that_stays_outdated_stops_the_deployment() {
-        let engine = OneEngine("h1", json!([container("shop-db-1", "False", "")]), Tasks::new());
+        let engine =
+            OneEngine("h1", json!([container("shop-db-1", "False", "")]), json!([]), Tasks::new());
         let error = readings(&engine, fleet("h1", &[]), &fleet("h1", &[])).await.unwrap_err();
         let expected =
-            DeployError::FormerHostLate { project: "shop".to_owned(), host: "h1".to_owned() };
+            DeployError::ReportLate { project: "shop".to_owned(), host: "h1".to_owned() };
         assert_eq!(error.downcast_ref(), Some(&expected));
     }
 }
