@@ -60,8 +60,8 @@ async fn start_without_servers(overlay: &Overlay, boot: Boot, identity: &Identit
     if boot.has_data() && is_alone() {
         tracing::warn!("no server answers, so containers start without a check of their data");
         // A start may be tried for minutes. Once a server has answered, the reconciler decides.
-        let workers = boot.only_workers();
-        let is_left = |container: &_| workers.guards(container) || !is_alone();
+        let Ok(rest) = spawn_blocking(move || boot.without_servers()).await else { return };
+        let is_left = |container: &_| rest.guards(container) || !is_alone();
         Box::pin(docker::restart_refused(overlay, &is_left)).await;
     }
 }

@@ -64,6 +64,8 @@ pub struct Container {
     pub was_interrupted: bool,
     /// Whether the engine doesn't answer for it. All else is then what was last known, and may lack the effects of calls.
     pub is_unknown: bool,
+    /// The host's paths that it mounts writable, unless its data has a standby.
+    pub bound_paths: BTreeSet<String>,
     /// Its state. `order`, `rollout_status`, `error` and `lacks_image` are not set.
     pub report: Report,
 }
@@ -87,13 +89,46 @@ pub(crate) fn by_project(containers: impl IntoIterator<Item = Container>) -> Con
 pub struct Guarded {
     /// The names of the [fenced](fleet_types::Instance::is_fenced) ones, by project.
     pub fenced: BTreeMap<String, BTreeSet<String>>,
-    /// The names of those whose volumes have had data.
+    /// The names of those whose volumes have had data, or that have `disks`.
     pub with_data: BTreeSet<String>,
+    /// The disks on which instances have last run, by the names of the instances.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub disks: BTreeMap<String, Disks>,
 }
 
 impl Guarded {
     pub(crate) fn is_fenced(&self, instance: &str) -> bool {
         self.fenced.values().any(|names| names.contains(instance))
+    }
+}
+
+/// A file system of the host other than its root.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Disk {
+    /// Where it is mounted.
+    pub mount_point: String,
+    /// When it was created, in seconds since 1970. `None` if that is unknown, or changes with each boot.
+    pub created: Option<u64>,
+}
+
+/// The disk of each writable path of a container. A path on the root file system has no entry.
+pub type Disks = BTreeMap<String, Disk>;
+
+/// What a host has at a path.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FoundPath {
+    /// The disk on which it is, or would be created.
+    pub disk: Option<Disk>,
+    /// Whether it exists, and is more than empty folders.
+    pub has_content: bool,
+}
+
+impl FoundPath {
+    /// Whether a container that has run on `disk` would start without its data. Data that was copied to another disk passes, and so
+    /// does a folder that its owner has deleted.
+    pub(crate) fn lacks(&self, disk: &Disk) -> bool {
+        self.disk.as_ref() != Some(disk) && !self.has_content
     }
 }
 
@@ -106,6 +141,8 @@ pub struct FoundVolume {
     /// Its [stamp](fleet_types::volumes::STAMP_FILE), which is 0 before the first one. `None` if it can have none, because
     /// its data is in no folder that the agent can read.
     pub stamp: Option<u64>,
+    /// The host's path to which its options bind it.
+    pub bound_to: Option<String>,
     /// The running containers of other programs that may write to it, by name. Each has its Compose project.
     pub foreign_writers: BTreeMap<String, Option<String>>,
 }
@@ -180,6 +217,12 @@ pub trait Runtime: Send + Sync + 'static {
         volumes: BTreeSet<String>,
         stamp: u64,
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
+
+    /// Looks at paths of the host. The result lacks those that can't be read.
+    fn look_at(
+        &self,
+        paths: BTreeSet<String>,
+    ) -> impl Future<Output = BTreeMap<String, FoundPath>> + Send;
 
     /// What [`Self::remember_guarded`] has stored last, also for an earlier agent.
     fn remembered_guarded(&self) -> Guarded;

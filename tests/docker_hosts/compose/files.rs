@@ -38,6 +38,7 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
     replace_under_mount(&site);
     roll_back(&site, &all);
     bring_home(&Project::new(h1, "notes", NOTES), h2);
+    wait_for_disk(&Project::new(h1, "disk", &NOTES.replace("./db:", "./mnt/db:")));
     if h1.try_run(&format!("test -d {SSHD}")).succeeded() {
         set_up_ssh(h1, laptop, &hosts.folder().join("key").display().to_string());
         deploy_from_laptop(laptop, h1);
@@ -179,6 +180,16 @@ fn bring_home(notes: &Project<'_>, h2: &Host) {
          compose exec -T app cat /db | cmp - db; xargs <db",
     );
     assert_eq!(rows.stdout, "first second third");
+}
+
+fn wait_for_disk(project: &Project<'_>) {
+    let note = project.host.file("agent/compose/guarded.json");
+    project.shell("mkdir mnt; mount -t tmpfs disk mnt; compose up -d");
+    project.wait_for(&format!("grep -q /srv/disk/mnt {}", note.display()), seconds(10));
+
+    project
+        .fails("compose stop; umount mnt; compose start", &["no longer mounted at /srv/disk/mnt."]);
+    project.shell("compose down app; compose up -d; compose down");
 }
 
 fn deploy_from_laptop(laptop: &Host, home: &Host) {

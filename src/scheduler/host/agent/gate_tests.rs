@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::hold_tests::Store;
 use super::link::{Desired, Observed};
 use super::reconcile::Reconciler;
-use crate::runtime::Runtime;
+use crate::runtime::{Disk, FoundPath, Runtime};
 use crate::simulated::{DiskImage, Engine, Program};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -155,6 +155,62 @@ async fn a_container_on_an_older_disk_is_stopped_and_its_volumes_get_no_new_stam
     host.boot_from(newer);
     let report = host.run().await;
     assert_eq!((hold(&report), report.phase), (None, Phase::Running));
+}
+
+/// A host whose container has run on `/mnt/data`, and that has booted since. The pairs are as for [`path`].
+async fn booted_with(before: (Option<u64>, bool), after: (Option<u64>, bool)) -> Host {
+    let host = Host::new(&Program {
+        restart: Restart::Always,
+        is_on_overlay: true,
+        paths: ["/mnt/data".to_owned()].into(),
+        ..Program::default()
+    });
+    host.engine.set_path("/mnt/data", path(before));
+    host.run().await;
+
+    host.engine.cut_power();
+    host.engine.set_path("/mnt/data", path(after));
+    host.engine.boot();
+    host
+}
+
+/// A path on the disk with this number or else on the root file system, and whether it has content.
+fn path((disk, has_content): (Option<u64>, bool)) -> FoundPath {
+    let disk = disk.map(|number| Disk { mount_point: "/mnt".to_owned(), created: Some(number) });
+    FoundPath { disk, has_content }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_container_starts_on_an_empty_path_in_place_of_its_disk() {
+    for (what, before, after, starts) in [
+        ("the same disk", (Some(1), true), (Some(1), true), true),
+        ("no disk", (Some(1), true), (None, false), false),
+        ("no disk, and nothing written yet", (Some(1), false), (None, false), false),
+        ("a blank disk", (Some(1), true), (Some(2), false), false),
+        ("a copy on another disk", (Some(1), true), (Some(2), true), true),
+        ("deleted by its owner", (Some(1), true), (Some(1), false), true),
+        ("never on a disk", (None, true), (None, false), true),
+    ] {
+        let report = booted_with(before, after).await.run().await;
+        assert_eq!(report.phase == Phase::Running, starts, "{what}");
+        let names_disk = report.error.is_some_and(|error| error.contains("mounted at /mnt."));
+        assert_eq!(names_disk, !starts, "{what}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_waits_for_its_disk_until_that_is_back_or_its_instance_has_ended() {
+    let host = booted_with((Some(1), true), (None, false)).await;
+    host.remove_container().await;
+    assert_eq!(host.run().await.phase, Phase::Created);
+    host.engine.set_path("/mnt/data", path((Some(1), true)));
+    assert_eq!(host.run().await.phase, Phase::Running);
+
+    let mut host = booted_with((Some(1), true), (None, false)).await;
+    for (order, wanted) in [(2, Wanted::Remove), (3, Wanted::Run)] {
+        (host.instance.order, host.instance.wanted) = (order, wanted);
+        assert_eq!(host.run().await.phase == Phase::Running, wanted == Wanted::Run);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,18 +12,20 @@ use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wa
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::calls::StepInput;
 use super::data_gate::DataGate;
+use super::disk_gate::DiskGate;
 use super::guard_note::GuardNote;
 use super::handover::Handovers;
 use super::holds::Holds;
 use super::images::{Readiness, Templates};
 use super::last_lines::LastLines;
-use super::link::{Desired, Observed, Statuses};
+use super::link::{Assignments, Desired, Observed, Statuses};
 use super::projects::{Project, Projects};
 use super::removed::{anonymous_names, removed_container, report_without_container};
 use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
-use super::work::{Key, StepInput, Work};
+use super::work::{Key, Work};
 use crate::runtime::{Container, Containers, Runtime, RuntimeError};
 use crate::standby::Gates;
 
@@ -48,6 +50,7 @@ pub(super) struct Reconciler<R> {
     /// `None` if this host takes no part in `x-standby`.
     gates: Option<watch::Receiver<Gates>>,
     data_gate: DataGate<R>,
+    disk_gate: DiskGate<R>,
     guard_note: GuardNote<R>,
     holds: Holds,
     /// When all projects are compared next.
@@ -61,9 +64,11 @@ impl<R: Runtime> Reconciler<R> {
         let handovers = Handovers::new(Arc::clone(&runtime), client.clone());
         let (templates, work) =
             (Templates::new(Arc::clone(&runtime), client), Work::new(Arc::clone(&runtime)));
+        let guard_note = GuardNote::read(Arc::clone(&runtime));
         Self {
             data_gate: DataGate::new(Arc::clone(&runtime)),
-            guard_note: GuardNote::read(Arc::clone(&runtime)),
+            disk_gate: DiskGate::new(Arc::clone(&runtime), guard_note.stored().disks.clone()),
+            guard_note,
             runtime,
             templates,
             work,
@@ -182,12 +187,7 @@ impl<R: Runtime> Reconciler<R> {
         if let Some(statuses) = &desired.earlier_statuses {
             projects.resume(statuses);
         }
-        if projects.follow_assignments(assignments) {
-            self.guard_note.want(projects.guarded());
-        }
-        if self.guard_note.store() {
-            self.wake_by(now + ENGINE_PAUSE);
-        }
+        self.follow_assignments(projects, assignments, containers);
         let mut statuses = BTreeMap::new();
         for (name, project) in projects.due(now) {
             let status = self.review(name, project, desired);
@@ -211,6 +211,25 @@ impl<R: Runtime> Reconciler<R> {
         projects.forget_ended();
         self.wake_by(projects.next_due().unwrap_or(self.wake_at));
         Observed { host: None, statuses: Some(projects.statuses()), is_busy }
+    }
+
+    /// Takes in the assignments, and keeps on the disk what the next agent has to guard.
+    fn follow_assignments(
+        &mut self,
+        projects: &mut Projects,
+        assignments: &Arc<Assignments>,
+        containers: &Containers,
+    ) {
+        let has_other_disks = self.disk_gate.follow(assignments, containers);
+        if projects.follow_assignments(assignments) || has_other_disks {
+            let mut guarded = projects.guarded();
+            guarded.disks.clone_from(self.disk_gate.noted());
+            guarded.with_data.extend(guarded.disks.keys().cloned());
+            self.guard_note.want(guarded);
+        }
+        if self.guard_note.store() || self.disk_gate.is_looking() {
+            self.wake_by(time::now() + ENGINE_PAUSE);
+        }
     }
 
     /// Compares one project, and notes when that is needed again. Returns its status if it has an assignment.
@@ -586,7 +605,9 @@ impl<R: Runtime> Reconciler<R> {
 
         if self.work.is_free(key) {
             let input = step_input(instance, containers, &report);
-            self.work.start(key.clone(), step, StepInput { with: template, ..input });
+            let disks = current(instance, containers)
+                .map_or_default(|container| self.disk_gate.needed(&key.name, instance, container));
+            self.work.start(key.clone(), step, StepInput { with: template, disks, ..input });
         }
         with_hold(report, self.work.hold(key))
     }
@@ -635,12 +656,12 @@ fn step_input(instance: &Instance, containers: &[&Container], report: &Report) -
     let mut former_volumes = instance.needed_anonymous.clone();
     former_volumes.extend(anonymous_names(report));
     StepInput {
-        with: None,
         former_volumes,
         needs_pre_stop: instance.options.needs_pre_stop,
         timeout: instance.options.timeout,
         is_urgent: is_healed(instance, containers),
         runs_pre_start: meant.is_some_and(|container| needs_pre_start(instance, container)),
+        ..StepInput::default()
     }
 }
 

@@ -9,15 +9,15 @@ use std::time::Duration;
 use base::time;
 use fleet_types::limits::ERROR_CHARS_MAX;
 use fleet_types::reasons::{Call, DataHold, Hold};
-use fleet_types::template::Template;
 use fleet_types::{Assignment, FailedHook, Instance};
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::calls::{Permits, Signals, StepCall, StepInput};
 use super::rollout_check::RolloutChecker;
 use super::steps::{Step, current};
-use crate::runtime::{Container, Creation, Runtime, RuntimeError};
+use crate::runtime::{Container, Runtime, RuntimeError};
 
 /// Maximum number of containers that are created or started at the same time.
 const CALLS_MAX: usize = 16;
@@ -36,7 +36,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub project: String,
-    name: String,
+    pub name: String,
 }
 
 impl Key {
@@ -95,24 +95,7 @@ struct Memory {
     foreign: Option<Vec<Container>>,
 }
 
-/// What some steps need.
-#[derive(Default)]
-pub(super) struct StepInput {
-    /// For a creation or a start.
-    pub with: Option<(Instance, Arc<Template>)>,
-    /// For a creation: see [`Creation::former_volumes`].
-    pub former_volumes: BTreeMap<String, String>,
-    /// For a stop.
-    pub timeout: Option<u32>,
-    /// For a stop: whether no user has ordered it, and it can't wait for a `pre_stop` that hangs.
-    pub is_urgent: bool,
-    /// For a stop: see [`fleet_types::OrderOptions::needs_pre_stop`].
-    pub needs_pre_stop: bool,
-    /// For a start.
-    pub runs_pre_start: bool,
-}
-
-enum Done {
+pub(super) enum Done {
     Step(Step),
     StoppedAfterFailedHook {
         id: String,
@@ -132,14 +115,6 @@ pub(super) struct Work<R> {
     calls: Arc<Semaphore>,
     /// The permits of each project that has a step under way.
     starts: BTreeMap<String, Weak<Semaphore>>,
-}
-
-/// What a step has to wait for.
-struct Permits {
-    /// Those of the host, which all projects share.
-    calls: Arc<Semaphore>,
-    /// Those of the step's project.
-    starts: Arc<Semaphore>,
 }
 
 /// An error as a report has it.
@@ -407,78 +382,21 @@ impl<R: Runtime> Work<R> {
     /// Begins a step.
     pub(super) fn start(&mut self, key: Key, step: Step, input: StepInput) {
         let permits = self.permits(&key.project, &step, &input);
-        let stopping = Stopping::of(&input);
-        let StepInput { with, former_volumes, runs_pre_start, .. } = input;
-        let runtime = Arc::clone(&self.runtime);
-        let names = key.clone();
         let (sender, superseded) = oneshot::channel();
         let (post_start, is_left) = oneshot::channel();
         let memory = self.memory.entry(key.clone()).or_default();
         memory.is_starting = matches!(step, Step::Start(_));
-        memory.call = step.call(with.as_ref().map(|(_, template)| &**template));
-        memory.runs_pre_start = runs_pre_start && memory.is_starting;
+        memory.call = step.call(input.with.as_ref().map(|(_, template)| &**template));
+        memory.runs_pre_start = input.runs_pre_start && memory.is_starting;
         memory.pre_start = Some(sender);
         memory.post_start = Some(post_start);
         memory.stopping = if let Step::Stop(id) = &step { Some(id.clone()) } else { None };
-        let has_passed = Arc::clone(&memory.has_passed_pre_start);
-        self.spawn(key, async move {
-            // These steps may take long, so they hold no permit.
-            if let (true, Step::Start(id), Some((_, template))) = (runs_pre_start, &step, &with)
-                && !pre_start(&*runtime, id, template, &has_passed, superseded).await?
-            {
-                return Ok(Done::Step(Step::Wait));
-            }
+        let has_passed_pre_start = Arc::clone(&memory.has_passed_pre_start);
 
-            // A start takes its permits by itself.
-            let _permit = match (&step, &permits) {
-                (Step::Start(_) | Step::Revive(_), _) | (_, None) => None,
-                (_, Some(permits)) => permits.calls.acquire().await.ok(),
-            };
-            match (&step, &with) {
-                (Step::Create { predecessor }, Some((instance, template))) => {
-                    let creation = Creation {
-                        project: &names.project,
-                        instance: &names.name,
-                        number: instance.number,
-                        incarnation: &instance.incarnation,
-                        is_singleton: instance.spec.is_singleton,
-                        template,
-                        predecessor: predecessor.as_deref(),
-                        former_volumes: &former_volumes,
-                        is_awaited: instance.rollout.predecessor.is_some(),
-                        needed_volumes: &instance.needed_volumes,
-                        luggage: instance.luggage.as_ref(),
-                        uses_standby: instance.spec.uses_standby,
-                    };
-                    runtime.create(creation).await?;
-                }
-                (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
-                    tokio::select! {
-                        biased;
-                        started = start(&*runtime, id, template, permits.as_ref()) => started?,
-                        _ = is_left, if !template.post_start.is_empty() => {}
-                    }
-                }
-                (Step::Rename(id), _) => runtime.rename(id, &names.name).await?,
-                (Step::Stop(id), _) => match stopping.stop(&*runtime, id).await {
-                    Err(error @ RuntimeError::PreStop(_)) => {
-                        return Ok(Done::StoppedAfterFailedHook {
-                            id: id.clone(),
-                            why: text(&error),
-                        });
-                    }
-                    stopped => stopped?,
-                },
-                (Step::Remove { id, with_volumes }, _) => runtime.remove(id, *with_volumes).await?,
-                (Step::RemoveStray(id), _) => runtime.remove_stray(id).await?,
-                (Step::RemoveForMove(id, luggage), _) => {
-                    runtime.remove_for_move(id, luggage).await?;
-                }
-                (Step::Pull | Step::Wait, _)
-                | (Step::Create { .. } | Step::Start(_) | Step::Revive(_), None) => {}
-            }
-            Ok(Done::Step(step))
-        });
+        let signals = Signals { has_passed_pre_start, superseded, is_left };
+        let call =
+            StepCall { runtime: Arc::clone(&self.runtime), key: key.clone(), input, permits };
+        self.spawn(key, call.run(step, signals));
     }
 
     pub(super) fn take_over(&mut self, key: Key) {
@@ -534,74 +452,6 @@ impl<R: Runtime> Work<R> {
             self.memory.entry(key.clone()).or_default().take_in(&key, result);
         }
     }
-}
-
-/// Announces a start, and carries it out. The announcement waits for the project's `up`, which may be suspended or cut off,
-/// so it holds no permit that other projects need.
-async fn start(
-    runtime: &impl Runtime,
-    id: &str,
-    template: &Template,
-    permits: Option<&Permits>,
-) -> Result<(), RuntimeError> {
-    let _of_project = permit(permits.map(|permits| &*permits.starts)).await;
-    runtime.announce_start(id).await;
-
-    let _of_host = permit(permits.map(|permits| &*permits.calls)).await;
-    runtime.start(id, template).await
-}
-
-async fn permit(semaphore: Option<&Semaphore>) -> Option<SemaphorePermit<'_>> {
-    semaphore?.acquire().await.ok()
-}
-
-/// How a container is stopped. The numbers take the place of its grace period.
-#[derive(Clone, Copy)]
-enum Stopping {
-    InTime,
-    UnlessHookFails(Option<u32>),
-    AfterHook(Option<u32>),
-}
-
-impl Stopping {
-    fn of(input: &StepInput) -> Self {
-        if input.is_urgent {
-            Self::InTime
-        } else if input.needs_pre_stop {
-            Self::UnlessHookFails(input.timeout)
-        } else {
-            Self::AfterHook(input.timeout)
-        }
-    }
-
-    async fn stop(self, runtime: &impl Runtime, id: &str) -> Result<(), RuntimeError> {
-        match self {
-            Self::InTime => runtime.stop_in_time(id, false).await,
-            Self::UnlessHookFails(timeout) => runtime.stop_unless_hook_fails(id, timeout).await,
-            Self::AfterHook(timeout) => runtime.stop(id, timeout).await,
-        }
-    }
-}
-
-/// Runs the steps of `pre_start`. Returns false if another order has come first.
-async fn pre_start(
-    runtime: &impl Runtime,
-    id: &str,
-    template: &Template,
-    has_passed: &AtomicBool,
-    superseded: oneshot::Receiver<()>,
-) -> Result<bool, RuntimeError> {
-    let mut ended = Ok(true);
-    if !has_passed.load(Ordering::Relaxed) {
-        ended = tokio::select! {
-            ended = runtime.pre_start(id, template) => ended.map(|()| true),
-            _ = superseded => Ok(false),
-        };
-        has_passed.store(matches!(ended, Ok(true)), Ordering::Relaxed);
-    }
-
-    let removed = runtime.end_pre_start(id).await;
-    ended.and_then(|has_run| removed.map(|()| has_run))
 }
 
 impl Memory {

@@ -13,7 +13,7 @@
 //! `standby` puts the containers of a project with `x-standby` on its data in the pool. `anonymous` watches which volumes are empty.
 //! `former` finds and removes the containers of an earlier agent, and `set_aside` keeps those that a failover has replaced.
 //! `volumes` has the stamps and the foreign writers of volumes, and `interruptions` the stops that no order has asked for.
-//! `boot` says which containers the Engine must not start after a boot.
+//! `boot` says which containers the Engine must not start after a boot, and `disks` finds the disk of a bind mount.
 //!
 //! There is no background task: the Engine's events are received while a caller waits for a change.
 //! Start reading at `runtime`.
@@ -25,6 +25,7 @@ mod cgroup;
 mod create;
 mod deliver;
 mod dial;
+mod disks;
 mod engine;
 mod files;
 mod former;

@@ -1,7 +1,7 @@
 //! Reads the Engine's description of a container (pure).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bollard::models::{
     ContainerInspectResponse, ContainerStateStatusEnum, ContainerSummary, HealthStatusEnum,
@@ -57,6 +57,19 @@ impl MountNotes {
         volumes.retain(|target, _| self.anonymous.contains(target));
         volumes.extend(self.unmounted.clone());
         volumes
+    }
+
+    /// See [`Container::bound_paths`]. A travelling file is written again before each start.
+    fn bound_paths(&self, found: &ContainerInspectResponse) -> BTreeSet<String> {
+        if self.uses_standby {
+            return BTreeSet::new();
+        }
+
+        let mounts = found.mounts.iter().flatten();
+        let binds = mounts.filter(|mount| mount.rw == Some(true) && mount.name.is_none());
+        let travels = |path: &String| self.writable.iter().any(|file| file.path == Path::new(path));
+        let sources = binds.filter_map(|mount| mount.source.clone());
+        sources.filter(|path| !path.is_empty() && !travels(path)).collect()
     }
 }
 
@@ -178,6 +191,7 @@ impl Observed {
             is_singleton: text(labels::SINGLETON) == "true",
             was_interrupted: false,
             is_unknown: false,
+            bound_paths: notes.bound_paths(found),
             report,
         };
         let policy = found.host_config.as_ref().and_then(|host| host.restart_policy.as_ref()?.name);
@@ -385,6 +399,21 @@ mod tests {
         let state = json!({ "Status": status, "ExitCode": code,
             "StartedAt": "2024-02-29T09:00:00.5Z", "FinishedAt": format!("2024-02-29T{finished}:00Z") });
         Observed::new(&serde_json::from_value(json!({ "State": state })).unwrap(), NOON)
+    }
+
+    #[test]
+    fn only_writable_bind_mounts_are_bound_paths() {
+        let mounts = json!([
+            {"Source": "/mnt/data", "RW": true},
+            {"Source": "/srv/site", "RW": false},
+            {"Source": "/var/lib/docker/volumes/data/_data", "Name": "data", "RW": true},
+            {"Source": "", "Destination": "/tmp", "RW": true},
+        ]);
+        let found = serde_json::from_value(json!({"Mounts": mounts})).unwrap();
+        assert_eq!(
+            Vec::from_iter(Observed::new(&found, NOON).container.bound_paths),
+            ["/mnt/data"]
+        );
     }
 
     #[test]

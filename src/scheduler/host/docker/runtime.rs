@@ -1,6 +1,6 @@
 //! The calls of [`Runtime`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -38,11 +38,11 @@ use super::observe::{Observed, WritableFile, anonymous_volumes, label};
 use super::store_ports::StorePorts;
 use super::sweep::Sweeper;
 use super::watch::Cache;
-use super::{hooks, luggage, observe, pre_start, set_aside};
+use super::{disks, hooks, luggage, observe, pre_start, set_aside};
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, Guarded, Inventory, ReplacedContainer, Runtime, RuntimeError,
-    Volumes, by_project,
+    Container, Containers, Creation, FoundPath, Guarded, Inventory, ReplacedContainer, Runtime,
+    RuntimeError, Volumes, by_project,
 };
 
 /// How long a start waits until the container's names are in the store.
@@ -342,6 +342,10 @@ impl Runtime for Docker {
 
     async fn stamp(&self, volumes: BTreeSet<String>, stamp: u64) -> Result {
         self.write_stamps(volumes, stamp).await
+    }
+
+    async fn look_at(&self, paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
+        tokio::task::spawn_blocking(move || disks::look_at(paths)).await.unwrap_or_default()
     }
 
     fn remembered_guarded(&self) -> Guarded {

@@ -33,18 +33,23 @@ pub(super) async fn describe(engine: &Engine, listed: &[Volume]) -> Result<Volum
         let is_plain = volume.driver == "local" && !volume.options.contains_key("device");
         let folder =
             if is_plain { root.as_ref().map(|root| root.join(&volume.name)) } else { None };
-        (volume.name.clone(), folder)
+        (volume.name.clone(), folder, bound_to(volume))
     });
     let all: Vec<_> = all.collect();
 
     let reading = spawn_blocking(move || {
-        let found = all.into_iter().map(|(name, folder)| {
+        let found = all.into_iter().map(|(name, folder, bound_to)| {
             let stamp = folder.and_then(|folder| read_stamp(&folder));
-            (name, FoundVolume { stamp, ..FoundVolume::default() })
+            (name, FoundVolume { stamp, bound_to, ..FoundVolume::default() })
         });
         found.collect()
     });
     reading.await.map_err(failed)
+}
+
+fn bound_to(volume: &Volume) -> Option<String> {
+    let is_bound = volume.driver == "local" && volume.options.get("o")?.contains("bind");
+    volume.options.get("device").filter(|_| is_bound).cloned()
 }
 
 fn read_stamp(folder: &Path) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! The calls to a simulated host: those of the scheduler, and those of a test.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use super::machine::{DiskImage, Machine, Run};
 use super::program::Program;
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, FoundVolume, Guarded, Inventory, Runtime, RuntimeError,
-    Volumes,
+    Container, Containers, Creation, FoundPath, FoundVolume, Guarded, Inventory, Runtime,
+    RuntimeError, Volumes,
 };
 
 type Result<T> = std::result::Result<T, RuntimeError>;
@@ -98,6 +98,11 @@ impl Engine {
     /// Ends a power cut. Containers start again as their restart policies say.
     pub fn boot(&self) {
         self.change(Machine::boot);
+    }
+
+    /// Says what the host has at a path.
+    pub fn set_path(&self, path: &str, found: FoundPath) {
+        self.machine.lock().paths.insert(path.to_owned(), found);
     }
 
     /// An image of the engine's disk.
@@ -203,11 +208,18 @@ impl Runtime for Engine {
                 name.clone(),
                 FoundVolume {
                     stamp: Some(volume.stamp),
+                    bound_to: None,
                     foreign_writers: volume.foreign_writers.clone(),
                 },
             )
         });
         Arc::new(all.collect())
+    }
+
+    async fn look_at(&self, paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
+        let mut found = self.machine.lock().paths.clone();
+        found.retain(|path, _| paths.contains(path));
+        found
     }
 
     fn remembered_guarded(&self) -> Guarded {

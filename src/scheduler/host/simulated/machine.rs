@@ -12,7 +12,9 @@ use super::pool::{Files, Pool};
 use super::program::Program;
 use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
 use crate::Candidates;
-use crate::runtime::{Container, Containers, Creation, Guarded, RuntimeError, by_project};
+use crate::runtime::{
+    Container, Containers, Creation, FoundPath, Guarded, RuntimeError, by_project,
+};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -91,6 +93,7 @@ pub(super) struct Machine {
     pub ordered: BTreeSet<String>,
     pub handovers: BTreeSet<String>,
     pub guarded: Guarded,
+    pub paths: BTreeMap<String, FoundPath>,
     held: BTreeMap<String, Held>,
     /// The containers of `held`, in the order of their ids. Each change keeps this and `next_event` current, because a
     /// thousand hosts share the processors of one test.
@@ -222,6 +225,7 @@ impl Machine {
             is_singleton: creation.is_singleton,
             was_interrupted: false,
             is_unknown: false,
+            bound_paths: program.paths.clone(),
             report: Report {
                 id: id.clone(),
                 phase: Phase::Created,
