@@ -38,7 +38,7 @@ pub(super) fn add_lost_variables(
     }
     for variable in &noted.from_files {
         let vanishes = has.get(variable).is_none_or(String::is_empty);
-        if unset.has_env_file && vanishes && !unset.agreed.contains(variable) {
+        if unset.has_env_file && vanishes {
             harms.add(Harm::EmptiedVariable, variable, name);
         }
     }
@@ -64,7 +64,6 @@ fn guess_emptied<'a>(
     unset: &UnsetVariables,
 ) -> Vec<&'a String> {
     let is_lost = |name: &String| match has.get(name) {
-        _ if unset.agreed.contains(name) => false,
         Some(value) => value.is_empty() && !unset.emptied.is_empty(),
         None => unset.lacks_env_file || unset.emptied.contains(name),
     };

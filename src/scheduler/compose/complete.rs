@@ -210,7 +210,7 @@ fn read_env_files(
     let own = service.environment.iter();
     let own: Mapping =
         own.filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
-    // As in Compose, the shell replaces no line of such a file. `NAME=` still agrees to an empty value.
+    // As in Compose, the shell replaces no line of such a file. Only `NAME=` empties a stored one, which `up` has to be told to accept.
     let value = |name: &String| {
         let stored = outer.secrets.0.get(name)?.text()?;
         let is_emptied = outer.variables.get(name).is_some_and(String::is_empty);

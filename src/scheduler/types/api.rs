@@ -186,8 +186,6 @@ pub struct UnsetVariables {
     pub has_env_file: bool,
     /// Whether an `env_file` that is not required doesn't exist.
     pub lacks_env_file: bool,
-    /// The variables that the shell sets to an empty text. They may be missing from such a file.
-    pub agreed: BTreeSet<String>,
     /// The sender's [place](crate::origin::Origin::place).
     pub place: String,
 }

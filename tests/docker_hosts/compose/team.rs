@@ -104,7 +104,7 @@ impl Team<'_> {
             "touch .env; compose -f compose.yaml up -d",
             &["would empty", "KEY (web), PASSWORD (db, web)", "add \"--context prod\""],
         );
-        let agreed = ben.shell("KEY= PASSWORD= compose --dry-run up -d");
+        let agreed = ben.shell("compose --dry-run up -d --accept KEY,PASSWORD");
         assert!(agreed.contains("Service db: variable PASSWORD"), "{agreed:?}");
 
         app.shell("cp .env production.env; portolan secret set --from-env-file production.env");

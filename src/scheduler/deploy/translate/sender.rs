@@ -20,13 +20,12 @@ pub(crate) fn checkout(project: &compose::Project) -> Option<Checkout> {
 
 impl Draft<'_> {
     pub(super) fn add_variables(&mut self) {
-        let usage = &self.project.usage;
-        let used = usage.of_service(self.name);
+        let used = self.project.usage.of_service(self.name);
         let place = folder_of(self.project).place();
         self.record.variables = Some(self.noted_variables(&used, &place));
 
-        // An empty line of `.env` may come from its template. Only the shell empties a variable on purpose.
-        let blank = &(&used.blank - &used.defaulted) - &usage.shell;
+        // An empty value is no consent: `.env` may come from its template, and CI sets a secret that it lacks to an empty text.
+        let blank = &used.blank - &used.defaulted;
         let mut unset = UnsetVariables {
             emptied: &used.emptied | &blank,
             defaulted: used.defaulted,
@@ -35,9 +34,6 @@ impl Draft<'_> {
             ..UnsetVariables::default()
         };
         if unset != UnsetVariables::default() {
-            let is_empty =
-                |name: &&String| self.project.environment.get(*name).is_some_and(String::is_empty);
-            unset.agreed = usage.shell.iter().filter(is_empty).cloned().collect();
             unset.place = place;
             self.whole.deployment.unset.insert(self.key.to_owned(), unset);
         }
