@@ -76,6 +76,26 @@ pub(crate) fn files_of(archive: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_snapshot_through_an_agent_without_a_server_is_partial() {
+    if is_consul() {
+        return;
+    }
+    let server = one_server(&[]).await;
+    let role = Role::Client { join: vec![server.address()] };
+    let mut agent = Agent::new("a1", free_address(), &role, &[]);
+    agent.start();
+    agent.wait_until_ready().await;
+    write(&server, "1").await;
+
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("backup").display().to_string();
+    let address = open_port(&agent);
+    let (code, text) =
+        command(&["snapshot", "save", &file], &[("CONSUL_HTTP_ADDR", &address)]).await;
+    assert!(code == 1 && text.contains("whose data was left out"), "{text}");
+}
+
+#[tokio::test]
 async fn only_a_full_backup_has_and_replaces_the_keyspaces() {
     if is_consul() {
         return;

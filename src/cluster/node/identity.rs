@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use access::manage::IDENTITY_TAG;
 use base::atomic_file::AtomicFile;
 use base::model::{
-    COMMANDS, COMMANDS_TAG, CONSUL_VERSION, Member, MemberStatus, SERVER_VERSION, VERSION_TAG,
+    COMMANDS, COMMANDS_TAG, CONSUL_VERSION, KEYSPACES_TAG, Member, MemberStatus, SERVER_VERSION,
+    VERSION_TAG,
 };
 use base::reach::REACH_TAG;
 use base::time;
@@ -211,6 +212,9 @@ fn tags(config: &Config, id: Uuid, port: u16, expect: u32) -> BTreeMap<String, S
         tags.insert(COMMANDS_TAG, COMMANDS.to_string());
         tags.insert(VERSION_TAG, SERVER_VERSION.to_string());
         tags.extend(super::datacenters::tags(config));
+        if config.etcd.is_some() || config.zookeeper.is_some() {
+            tags.insert(KEYSPACES_TAG, "1".to_owned());
+        }
         match expect {
             0 => {}
             1 if config.dev && !config.bootstrap => {}

@@ -19,6 +19,8 @@ pub const CLUSTER_TAG: &str = "cluster";
 /// The tag with the number of commands that a server can read ([`COMMANDS`](super::COMMANDS)).
 /// Servers of the first release don't have it.
 pub const COMMANDS_TAG: &str = "commands";
+/// The tag of a server that offers etcd's or ZooKeeper's API. Other agents can't see their data.
+pub const KEYSPACES_TAG: &str = "keyspaces";
 
 /// The state of a member. The numbers are the same as in Serf, because clients see them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

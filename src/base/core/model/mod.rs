@@ -60,8 +60,8 @@ pub use kv::{
     SCHEDULER_PREFIX, TRAFFIC_KEY,
 };
 pub use member::{
-    AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, Member, MemberList, MemberStatus,
-    SERVER_SERVICE, Server, host_port, split_host_port,
+    AGENT_CHECK, CLUSTER_TAG, COMMANDS_TAG, CONSUL_VERSION, KEYSPACES_TAG, Member, MemberList,
+    MemberStatus, SERVER_SERVICE, Server, host_port, split_host_port,
 };
 pub use order::{Arrangement, Near, arrange, shuffle, sort_near};
 pub use prepared::{

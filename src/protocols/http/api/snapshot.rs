@@ -14,14 +14,14 @@ use controller::Spared;
 use gossip::Gossip;
 use http_server::HangUp;
 use server::replica::Replica;
-use snapshot::{Peers, SavedSpace, Unpacked, files_in_use};
+use snapshot::{Peers, SavedSpace, Unpacked};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::call::{Call, Discovery, Outcome, Output, wrong_answer};
 use super::error::Failure;
 use super::load::offload;
 use super::params::ReadPlan;
-use super::snapshot_spaces::{RestoredSpaces, without_spaces};
+use super::snapshot_spaces::{RestoredSpaces, spaces_left_out};
 use super::snapshot_transfer::{receive, send};
 
 /// The header that names the records of Consul's snapshot that were not imported. This header is an
@@ -96,9 +96,7 @@ pub(super) async fn save(call: Call) -> Outcome {
     };
     let Answer::Backup(backup) = Arc::unwrap_or_clone(read.answer) else { wrong_answer() };
     let spaces = admin(&call).map(|replica| SavedSpace::all(replica, offload::pause));
-    let local =
-        call.common.guards.replica.as_ref().filter(|_| spaces.is_none() && !call.is_remote());
-    let left_out = local.and_then(|replica| without_spaces(&files_in_use(replica)));
+    let left_out = if spaces.is_some() || call.is_remote() { None } else { spaces_left_out(&call) };
     let archive = snapshot::pack(*backup, spaces.unwrap_or_default(), &peers, offload::pause);
     let output = send(&call, archive, permit)?;
     let output = output.about_state(read.index, read.known_leader, read.last_contact);

@@ -1,13 +1,29 @@
 //! The part of `/v1/snapshot` that restores the keyspaces of etcd and ZooKeeper. Only an administrator's snapshot
 //! has them, because Consul's tokens give no rights there.
 
+use base::model::{KEYSPACES_TAG, MemberStatus};
 use server::replica::Replica;
 use snapshot::{IsCancelled, SpaceFile, ZOOKEEPER_FILE, files_in_use};
 
+use super::call::Call;
 use super::error::Failure;
 
+/// The warning for a snapshot that the caller of this agent saves without the keyspaces, if they may have data.
+pub(super) fn spaces_left_out(call: &Call) -> Option<String> {
+    if let Some(replica) = &call.common.guards.replica {
+        return without_spaces(&files_in_use(replica));
+    }
+
+    let members = call.backends.gossip.members();
+    let mut present = members.iter().filter(|member| member.status != MemberStatus::Left);
+    present.any(|member| member.tags.contains_key(KEYSPACES_TAG)).then(|| {
+        "The servers offer etcd's or ZooKeeper's API, whose data was left out. To include it, run the command with sudo on a server"
+            .to_owned()
+    })
+}
+
 /// The warning for a caller that is no administrator, if there are such files.
-pub(super) fn without_spaces(files: &[&str]) -> Option<String> {
+fn without_spaces(files: &[&str]) -> Option<String> {
     let owners = owners(files)?;
     Some(format!(
         "The data of {owners} was left out. To include it, run the command with sudo on a server"
