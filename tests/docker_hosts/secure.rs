@@ -33,7 +33,10 @@ fn a_conversion_disturbs_nothing_and_a_removal_closes_the_tunnel() {
     assert!(shown.contains("h5") && shown.contains("can't be undone"), "{shown:?}");
     assert!(!h2.try_run("portolan secure </dev/null").succeeded());
     assert!(h2.run("portolan node ls").contains("no identities"));
-    h2.run("echo y | portolan secure");
+    // A kernel without WireGuard leaves the choice open.
+    let is_encrypted = h2.run("echo y | portolan secure").contains("between hosts is encrypted.");
+    let undecided = h2.run("(portolan status -json || true) | jq .TrafficUndecided").stdout;
+    assert_eq!(undecided, (!is_encrypted).to_string());
     assert_leases_are_hidden(h1);
     assert_eq!(load.failures(), [""; 0]);
 
@@ -61,6 +64,7 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
     let Some(hosts) = Hosts::boot_with(ENGINES, NO_RESOLVER) else { return };
     let [h1, leader, h3, h4, h5] = hosts.all();
     start_and_upgrade(&hosts, &release);
+    h1.run("portolan secure -traffic=false -yes");
     leader.stop_agent();
     leader.restart_agent_with_failpoints("identity.write.after=abort");
     let id = leader.run(&format!("cat {}", leader.file("agent/node-id").display())).stdout;
@@ -76,7 +80,7 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
         leader.wait_for_agent();
         h3.wait_for_text("portolan node ls", "conversion is not complete", seconds(20));
         leader.restart_agent();
-        conversion.join().unwrap();
+        assert!(!conversion.join().unwrap().contains("between hosts"), "it was declined");
     });
     assert_leases_are_hidden(h1);
     // A write that the leader had received may or may not have happened.

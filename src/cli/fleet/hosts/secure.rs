@@ -27,12 +27,15 @@ Each of these hosts gets a key and a certificate, and reaches the servers with T
   - The HTTP port saves and restores only Consul's data. For all data, use sudo on a server.
   - A local user needs root, Docker, a token or the group portolan-clients for keys, services and
     sessions. Create that group first, and add the users of your clients to it. DNS stays open.
+  - The traffic of containers between hosts is encrypted, if all have WireGuard and UDP port 4790.
+    To decline that, first run \"portolan secure --traffic=false\".
   - Only \"portolan node promote\" adds servers once the cluster has had three.
   - No host can go back to an earlier version, and the conversion can't be undone.";
 
 /// Turns on host identities, encryption or ACLs.
 ///
-/// Without flags, it makes a running cluster secure: each host gets an identity, and can be removed with "node rm".
+/// Without flags, it makes a running cluster secure: each host gets an identity, and can be removed with "node rm". The traffic of
+/// containers between hosts is encrypted too, unless a host can't do that.
 ///
 /// The command shows the hosts and what changes, and asks before it begins. Requests and containers are
 /// not disturbed. After an interruption, run it again.
@@ -55,7 +58,7 @@ pub(crate) struct Secure {
     /// Give these rights to every client of such a cluster again.
     #[arg(long = "no-local-users", conflicts_with_all = ["local_users", "acl", "no_acl"])]
     no_local_users: bool,
-    /// Also encrypt the traffic of containers between hosts, with WireGuard. `--traffic=false` ends that.
+    /// Encrypt the traffic of containers between hosts with WireGuard, or fail. `--traffic=false` ends that.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(conflicts_with_all = ["no_acl", "no_local_users"])]
     traffic: Option<bool>,
@@ -85,9 +88,12 @@ impl Secure {
         let hosts = Hosts::read(&api).await.context("Error listing the hosts")?;
         let wants_more = self.acl || self.local_users || self.traffic == Some(true);
         let is_needless = if wants_more { hosts.stage == "secure" } else { self.traffic.is_some() };
+        let converts = hosts.stage != "secure" && !self.dry_run;
         let mut code = if is_needless { DONE } else { self.secure(&api, hosts, console).await? };
         if let Some(to_on) = self.traffic.filter(|_| code == DONE) {
             code = super::traffic::run(&api, to_on, asking, console).await?;
+        } else if code == DONE && converts {
+            super::traffic::encrypt_by_default(&api, console).await?;
         }
         if code == DONE && self.local_users {
             code = local_users::limit(&api, asking, console).await?;

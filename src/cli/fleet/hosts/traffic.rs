@@ -73,7 +73,7 @@ pub(super) async fn run(
         return console.print("The traffic between hosts is encrypted.").map(|()| DONE);
     }
     let was_encrypted: bool = api.get_json("internal/network-encryption", &[]).await?;
-    let last = switch(api, false).await?;
+    let last = switch(api, Goal::Declined).await?;
     if !last.is_done {
         bail!("{}\nThe encryption is not off yet. Run this again", obstacles(&last));
     }
@@ -89,12 +89,12 @@ pub(super) async fn run(
     console.print("The traffic between hosts is not encrypted.").map(|()| DONE)
 }
 
-/// Turns the encryption on. If the hosts can't begin with it, they return to how they were.
+/// Turns the encryption on. If the hosts can't begin with it, they return to plain packets.
 pub async fn encrypt_traffic(api: &Api) -> Result<()> {
-    let last = switch(api, true).await?;
+    let last = switch(api, Goal::Encrypted).await?;
     if last.is_done {
         Ok(())
-    } else if !last.is_encrypted && switch(api, false).await?.is_done {
+    } else if !last.is_encrypted && switch(api, Goal::Undecided).await?.is_done {
         bail!("{}\nThe traffic between hosts stays unencrypted", obstacles(&last))
     } else {
         bail!(
@@ -104,15 +104,37 @@ pub async fn encrypt_traffic(api: &Api) -> Result<()> {
     }
 }
 
+/// Encrypts the traffic of a cluster that has just become secure, unless somebody has chosen. The conversion stands either way.
+pub(super) async fn encrypt_by_default(api: &Api, console: &mut Console<'_>) -> Result<()> {
+    if api.get_json("internal/network-encryption", &[("or-declined", "")]).await? {
+        return Ok(());
+    }
+
+    match encrypt_traffic(api).await {
+        Ok(()) => console.print("The traffic between hosts is encrypted."),
+        Err(error) => console.print_error(format_args!(
+            "Warning: {error:#}. \"portolan secure --traffic\" tries again."
+        )),
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Goal {
+    Encrypted,
+    Declined,
+    /// The way back from a switch that has failed. `status` goes on asking for the encryption.
+    Undecided,
+}
+
 /// Returns when the switch is done or can't go on.
-async fn switch(api: &Api, to_on: bool) -> Result<TrafficSwitch> {
+async fn switch(api: &Api, goal: Goal) -> Result<TrafficSwitch> {
     let until = Instant::now() + SWITCH_MAX;
     loop {
         let is_late = Instant::now() > until;
-        let answer = if to_on {
-            api.put(ROUTE, &[], Vec::new()).await
-        } else {
-            api.delete(ROUTE, &[]).await
+        let answer = match goal {
+            Goal::Encrypted => api.put(ROUTE, &[], Vec::new()).await,
+            Goal::Declined => api.delete(ROUTE, &[]).await,
+            Goal::Undecided => api.delete(ROUTE, &[("undecided", "")]).await,
         };
         match answer {
             // Status 500 means that the servers can't write at the moment.

@@ -50,6 +50,19 @@ impl Directory {
         self.transact(vec![first]).await.map(drop)
     }
 
+    /// Takes the choice back if the encryption is off. Otherwise a switch that has failed would count as declined.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn forget_traffic_setting(&self) -> Result<()> {
+        let setting = self.traffic_setting();
+        if let Some(off) = setting.get(ONLY).await?.filter(|it| it.value.stage == Stage::Off) {
+            self.transact(vec![setting.remove_unchanged(ONLY, &off)]).await?;
+        }
+        Ok(())
+    }
+
     /// Goes one stage towards on or off, if all hosts are ready. Call it until it is done, with pauses in which
     /// hosts without a lease can take one.
     ///

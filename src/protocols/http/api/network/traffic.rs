@@ -20,7 +20,8 @@ pub(crate) async fn is_encrypted(call: Call) -> Outcome {
     Ok(call.json(&answer.map_err(failure)?))
 }
 
-/// `PUT /v1/internal/secure-traffic` goes one stage towards the encryption, and `DELETE` one away from it.
+/// `PUT /v1/internal/secure-traffic` goes one stage towards the encryption, and `DELETE` one away from it. With `?undecided`,
+/// the last stage doesn't count as a choice.
 pub(crate) async fn switch_traffic(call: Call, to_on: bool) -> Outcome {
     if to_on {
         // Otherwise any member could replace the keys of the others.
@@ -31,7 +32,13 @@ pub(crate) async fn switch_traffic(call: Call, to_on: bool) -> Outcome {
             return Err(Failure::bad(format!("{} runs an older version; upgrade it", old.name)));
         }
     }
-    Ok(call.json(&call.backends.networks.switch_traffic(to_on).await.map_err(failure)?))
+
+    let networks = &call.backends.networks;
+    let switch = networks.switch_traffic(to_on).await.map_err(failure)?;
+    if switch.is_done && call.params.has("undecided") {
+        networks.forget_traffic_setting().await.map_err(failure)?;
+    }
+    Ok(call.json(&switch))
 }
 
 /// A member that has failed may come back.
