@@ -59,7 +59,7 @@ def render(chart: helm.Chart, values: Json) -> list[Json]:
     """Returns the manifests for these values."""
     files = chart.render(values, name="portolan", namespace="default")
     manifests = [text for name, text in files.items() if name.endswith(".yaml")]
-    return [manifest for text in manifests for manifest in yaml.safe_load_all(text) if manifest]
+    return [manifest for text in manifests for manifest in yaml.load_all(text, yaml.CSafeLoader) if manifest]
 
 
 def schema_errors(manifests: list[Json]) -> Iterator[str]:

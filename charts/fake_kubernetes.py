@@ -55,7 +55,8 @@ def fixed_answers() -> dict[str, Json]:
 
 
 def by_name(manifests: str) -> Objects:
-    return {(found["kind"], found["metadata"]["name"]): found for found in yaml.safe_load_all(manifests) if found}
+    documents = yaml.load_all(manifests, yaml.CSafeLoader)
+    return {(found["kind"], found["metadata"]["name"]): found for found in documents if found}
 
 
 def template(chart: helm.Chart, values: Json, is_upgrade: bool = False) -> Objects:

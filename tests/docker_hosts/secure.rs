@@ -10,7 +10,7 @@ const ENGINES: [Engine; 5] =
 const NO_RESOLVER: &[&str] = &["--dns=192.0.2.53"];
 
 /// Each round writes, reads, and asks for the services. It prints `ok`, or what has failed.
-const LOAD_OF_HOST: &str = r"while :; do
+const LOAD_OF_HOST: &str = r"until [ -e /run/stop ]; do
     curl -sS -m 20 -X PUT -d x 127.0.0.1:8500/v1/kv/load | sed 's/^true$/ok/'; echo
     curl -sS -m 20 '127.0.0.1:8500/v1/kv/load?raw' | sed 's/^x$/ok/'; echo
     dig +short +tries=1 +time=10 @127.0.0.1 -p 8600 SRV web.service.consul | wc -l | sed 's/^3$/ok/'
@@ -39,6 +39,9 @@ fn a_conversion_disturbs_nothing_and_a_removal_closes_the_tunnel() {
     assert_eq!(undecided, (!is_encrypted).to_string());
     assert_leases_are_hidden(h1);
     assert_eq!(load.failures(), [""; 0]);
+    for host in hosts.all() {
+        host.run("touch /run/stop");
+    }
 
     // Packets of this one need no answer, and no route on the receiver.
     let target = h4.container_address("on-h4", "shop").unwrap();
@@ -80,7 +83,11 @@ fn a_conversion_goes_on_after_the_leader_was_killed() {
         leader.wait_for_agent();
         h3.wait_for_text("portolan node ls", "conversion is not complete", seconds(20));
         leader.restart_agent();
-        assert!(!conversion.join().unwrap().contains("between hosts"), "it was declined");
+        let said = conversion.join().unwrap();
+        assert!(
+            said.stdout.ends_with("its new join line.") && !said.contains("Warning"),
+            "{said:?}"
+        );
     });
     assert_leases_are_hidden(h1);
     // A write that the leader had received may or may not have happened.

@@ -13,6 +13,7 @@ use bollard::models::{ContainerSummary, Volume};
 use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use compose::Project;
 use engines::Engines;
+use engines::files::is_hash;
 use engines::volumes::is_unprunable;
 use fleet_types::api::{FleetView, HostView};
 use fleet_types::labels;
@@ -111,8 +112,10 @@ fn is_reported(name: &str, listed: &[Volume], view: &HostView) -> bool {
         return !is_in_report;
     };
 
-    // Options can lead into the pool of a standby. The host leaves such a volume out while the data is elsewhere.
-    is_in_report || !(found.options.is_empty() || is_unprunable(&found.options))
+    // The host leaves out a name like those of anonymous volumes, and a volume whose options lead into a closed pool. No event tells
+    // it of a plugin's volume that another host has created.
+    let is_plain = found.options.is_empty() || is_unprunable(&found.options);
+    is_in_report || !is_plain || found.driver != "local" || is_hash(name)
 }
 
 /// Leaves out the fleet's own containers, as the host does in its report.
@@ -225,7 +228,11 @@ mod tests {
             fleet
         };
 
+        let mut of_plugin = volume("shop_data", json!({}));
+        of_plugin[0]["Driver"] = "plugin".into();
+
         for (what, listed, before, after, expected) in [
+            ("of a plugin", of_plugin, false, false, 0),
             ("removed", json!([]), true, false, 3),
             ("created", volume("shop_data", json!({})), false, true, 3),
             ("restored", volume("shop_data", json!({"size": "0"})), false, true, 3),

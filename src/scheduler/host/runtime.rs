@@ -1,6 +1,7 @@
 //! What the scheduler needs of a host's container engine. Docker and the simulation implement it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ impl Guarded {
     }
 }
 
-/// A file system of the host other than its root.
+/// A file system of the host that keeps data, other than its root.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disk {
@@ -112,7 +113,7 @@ pub struct Disk {
     pub created: Option<u64>,
 }
 
-/// The disk of each writable path of a container. A path on the root file system has no entry.
+/// The disk of each writable path of a container. A path without one has no entry.
 pub type Disks = BTreeMap<String, Disk>;
 
 /// What a host has at a path.
@@ -125,10 +126,19 @@ pub struct FoundPath {
 }
 
 impl FoundPath {
-    /// Whether a container that has run on `disk` would start without its data. Data that was copied to another disk passes, and so
-    /// does a folder that its owner has deleted.
+    /// Whether a container that has run on `disk` would start without its data.
+    ///
+    /// Content proves nothing while the disk is not mounted, because anything may have written to the bare mount point. Another disk
+    /// passes once it has the data. A folder that its owner has deleted passes too.
     pub(crate) fn lacks(&self, disk: &Disk) -> bool {
-        self.disk.as_ref() != Some(disk) && !self.has_content
+        let Some(present) = &self.disk else { return true };
+        if present.mount_point != disk.mount_point {
+            let is_bare = Path::new(&disk.mount_point).starts_with(&present.mount_point);
+            return is_bare || !self.has_content;
+        }
+
+        let is_another = present.created.zip(disk.created).is_some_and(|(new, old)| new != old);
+        is_another && !self.has_content
     }
 }
 

@@ -11,7 +11,7 @@ services:
     image: postgres:15
     command: -c shared_buffers=16MB
     environment: {POSTGRES_HOST_AUTH_METHOD: trust, PGUSER: postgres, PGHOST: localhost}
-    healthcheck: {test: psql -c 'SELECT 1', interval: 1s, timeout: 20s, start_period: 2m}
+    healthcheck: {test: psql -c 'SELECT 1', interval: 30s, timeout: 20s, start_period: 2m, start_interval: 1s}
     volumes: ['data:/var/lib/postgresql/data']
     deploy: {placement: {constraints: [node.labels.db==yes]}}
     #x-backup: {max_pause: 2m}

@@ -184,7 +184,7 @@ fn bring_home(notes: &Project<'_>, h2: &Host) {
 
 fn wait_for_disk(project: &Project<'_>) {
     let note = project.host.file("agent/compose/guarded.json");
-    project.shell("mkdir mnt; mount -t tmpfs disk mnt; compose up -d");
+    project.shell("mkdir mnt; mkfs.ext4 -q image 8M; mount -o loop image mnt; compose up -d");
     project.wait_for(&format!("grep -q /srv/disk/mnt {}", note.display()), seconds(10));
 
     project

@@ -11,7 +11,7 @@ services:
     image: postgres:15
     environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: '${DB_PASSWORD}', POSTGRES_INITDB_ARGS: --no-sync}
     volumes: ['data:/var/lib/postgresql/data']
-    healthcheck: {test: pg_isready -h localhost, interval: 1s, retries: 60}
+    healthcheck: {test: pg_isready -h localhost, interval: 30s, start_period: 2m, start_interval: 1s}
   web:
     image: postgres:15
     stop_signal: KILL

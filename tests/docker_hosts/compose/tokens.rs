@@ -43,7 +43,7 @@ const APP_RULES: &str = r#"key_prefix "app/" { policy = "write" }
 
 /// Each round writes a key and asks for a service over HTTP and DNS. It prints `ok`, or what has failed.
 const CLIENT: &str = r#"ask() { curl -sS -m 20 -H "X-Consul-Token: $1" "${@:2}"; echo; }
-while :; do
+until [ -e /run/stop ]; do
     ask $1 -X PUT -d x 127.0.0.1:8500/v1/kv/app/load | sed 's/^true$/ok/'
     ask $1 '127.0.0.1:8500/v1/health/service/plain?cached' | sed 's/.*"Service":"plain".*/ok/'
     dig +short +tries=1 +time=10 @127.0.0.1 -p 8600 SRV plain.service.consul | wc -l | sed 's/^1$/ok/'
@@ -97,6 +97,7 @@ fn tokens_begin_to_count_without_a_failed_request_and_then_let_ci_deploy() {
     load.stop();
     deploy_over_https(&site.on(h5), h1, h4);
     for host in [h2, h4, h5] {
+        host.run("touch /run/stop");
         let rounds = std::fs::read_to_string(host.file("rounds")).unwrap();
         let (good, bad): (Vec<_>, Vec<_>) = rounds.lines().partition(|line| *line == "ok");
         assert!(good.len() > 30 && bad.is_empty(), "{} {bad:?}", good.len());

@@ -84,8 +84,8 @@ impl<R: Runtime> StepCall<R> {
                 };
                 runtime.create(creation).await?;
             }
-            (Step::Start(id) | Step::Revive(id), Some((instance, template))) => {
-                disk_gate::require(&**runtime, &instance.service, &input.disks).await?;
+            (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
+                disk_gate::require(&**runtime, &input.disks).await?;
 
                 // These steps may take long, so they hold no permit.
                 let Signals { has_passed_pre_start, superseded, is_left } = signals;

@@ -2,7 +2,9 @@
 //!
 //! If a host boots without that disk, the Engine creates the path on the root file system, and a database begins anew. The path
 //! belongs to its owner, so it gets no stamp, and deleting it is a usual way to start over. Instead the host notes on which disk each
-//! instance runs. The note ends with the instance, so `down` gives the data up.
+//! instance runs. The note holds all containers with that path, and ends with its instance, so `down` gives the data up.
+//!
+//! After a boot, the Engine starts a container outside of overlay networks by itself. So those that run are checked too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +13,9 @@ use fleet_types::Instance;
 use tokio::task::JoinSet;
 
 use super::link::Assignments;
-use crate::runtime::{Container, Containers, Disks, FoundPath, Runtime, RuntimeError, Volumes};
+use crate::runtime::{
+    Container, Containers, Disk, Disks, FoundPath, Runtime, RuntimeError, Volumes,
+};
 
 /// The writable paths of instances, by the names of these.
 type Paths = BTreeMap<String, BTreeSet<String>>;
@@ -21,6 +25,8 @@ pub(super) struct DiskGate<R> {
     noted: BTreeMap<String, Disks>,
     /// The paths of the running containers at the last look.
     looked: Paths,
+    /// Those of them that this look has found without their disks.
+    misplaced: BTreeSet<String>,
     /// A file server that stalls must not hold the reconciler up.
     looking: JoinSet<BTreeMap<String, FoundPath>>,
 }
@@ -28,7 +34,13 @@ pub(super) struct DiskGate<R> {
 impl<R: Runtime> DiskGate<R> {
     /// `noted` is what [`Self::noted`] of the last agent has returned.
     pub(super) fn new(runtime: Arc<R>, noted: BTreeMap<String, Disks>) -> Self {
-        Self { runtime, noted, looked: Paths::new(), looking: JoinSet::new() }
+        Self {
+            runtime,
+            noted,
+            looked: Paths::new(),
+            misplaced: BTreeSet::new(),
+            looking: JoinSet::new(),
+        }
     }
 
     pub(super) fn noted(&self) -> &BTreeMap<String, Disks> {
@@ -38,6 +50,16 @@ impl<R: Runtime> DiskGate<R> {
     /// Whether a later call of [`Self::follow`] has to take in a look.
     pub(super) fn is_looking(&self) -> bool {
         !self.looking.is_empty()
+    }
+
+    /// Whether some container runs without its disk.
+    pub(super) fn has_misplaced(&self) -> bool {
+        !self.misplaced.is_empty()
+    }
+
+    /// Whether the container of this instance runs without its disk. The caller has to stop it.
+    pub(super) fn take_misplaced(&mut self, name: &str) -> bool {
+        self.misplaced.remove(name)
     }
 
     /// Notes the disks of the running containers, and forgets the instances that have ended. Returns whether the notes have changed.
@@ -54,54 +76,64 @@ impl<R: Runtime> DiskGate<R> {
             let runtime = Arc::clone(&self.runtime);
             self.looking.spawn(async move { runtime.look_at(paths).await });
             self.looked = running;
+            self.misplaced.clear();
         }
         self.noted != before
     }
 
     fn take_in(&mut self, found: &BTreeMap<String, FoundPath>) {
         for (name, paths) in &self.looked {
-            let disks = self.noted.entry(name.clone()).or_default();
-            disks.retain(|path, _| paths.contains(path));
-            for path in paths {
-                let Some(found) = found.get(path) else { continue };
-                // A running container keeps a disk that the host has unmounted.
-                if disks.get(path).is_some_and(|disk| found.lacks(disk)) {
-                    continue;
-                }
-                match &found.disk {
-                    Some(disk) => disks.insert(path.clone(), disk.clone()),
-                    None => disks.remove(path),
-                };
+            if lacking(&self.disks_of(name, paths), found).is_some() {
+                self.misplaced.insert(name.clone());
+                continue;
             }
+
+            let disks = self.noted.entry(name.clone()).or_default();
+            // A path that can't be read keeps its note.
+            disks.retain(|path, _| paths.contains(path) && !found.contains_key(path));
+            disks.extend(
+                paths
+                    .iter()
+                    .filter_map(|path| Some((path.clone(), found.get(path)?.disk.clone()?))),
+            );
         }
     }
 
     /// The disks that [`require`] has to find before a container starts.
     pub(super) fn needed(&self, name: &str, instance: &Instance, container: &Container) -> Disks {
-        let Some(mut disks) = self.noted.get(name).cloned() else { return Disks::new() };
-        let paths = paths_of(instance, container, &self.runtime.volumes());
-        disks.retain(|path, _| paths.contains(path));
-        disks
+        if self.noted.is_empty() {
+            return Disks::new();
+        }
+        self.disks_of(name, &paths_of(instance, container, &self.runtime.volumes()))
+    }
+
+    /// A new replica or the run of a job has no note of its own yet.
+    fn disks_of(&self, name: &str, paths: &BTreeSet<String>) -> Disks {
+        let all = self.noted.values().chain(self.noted.get(name)).flatten();
+        let own = all.filter(|(path, _)| paths.contains(*path));
+        own.map(|(path, disk)| (path.clone(), disk.clone())).collect()
     }
 }
 
+/// The first path whose disk is missing.
+fn lacking<'a>(
+    disks: &'a Disks,
+    found: &BTreeMap<String, FoundPath>,
+) -> Option<(&'a String, &'a Disk)> {
+    disks.iter().find(|(path, disk)| found.get(*path).is_some_and(|found| found.lacks(disk)))
+}
+
 /// Fails if the host lacks one of these disks. The start is tried again, so it succeeds when the disk is back.
-pub(super) async fn require(
-    runtime: &impl Runtime,
-    service: &str,
-    disks: &Disks,
-) -> Result<(), RuntimeError> {
+pub(super) async fn require(runtime: &impl Runtime, disks: &Disks) -> Result<(), RuntimeError> {
     if disks.is_empty() {
         return Ok(());
     }
 
     let found = runtime.look_at(disks.keys().cloned().collect()).await;
-    let mut all = disks.iter();
-    let lacking = all.find(|(path, disk)| found.get(*path).is_some_and(|found| found.lacks(disk)));
-    let Some((path, disk)) = lacking else { return Ok(()) };
+    let Some((path, disk)) = lacking(disks, &found) else { return Ok(()) };
     Err(RuntimeError::Failed(format!(
-        "{path} was on a disk that is no longer mounted at {}. Mount that disk, or restore the data at that path. \
-         To go on without the data, run \"portolan compose down {service}\" and then \"up\"",
+        "{path} was on a disk that is no longer mounted at {}. Mount that disk, or a new one with the data. To go on with what the \
+         path has now, run \"portolan compose down SERVICE\" for each service that mounts it, and then \"up\"",
         disk.mount_point
     )))
 }

@@ -27,6 +27,8 @@ struct Host {
     instance: Instance,
     lease: Duration,
     takes_over: bool,
+    /// The names of the instances. [`Self::run`] reports on the first.
+    names: &'static [&'static str],
 }
 
 impl Host {
@@ -45,6 +47,7 @@ impl Host {
             instance,
             lease: HOUR,
             takes_over: false,
+            names: &["db"],
         }
     }
 
@@ -64,7 +67,8 @@ impl Host {
 
     /// Runs a new agent for a minute, and returns its last report.
     async fn run(&self) -> Report {
-        let instances = [("db".to_owned(), self.instance.clone())].into();
+        let instances =
+            self.names.iter().map(|name| ((*name).to_owned(), self.instance.clone())).collect();
         let assignment = Arc::new(Assignment {
             instances,
             takes_over: self.takes_over,
@@ -82,7 +86,7 @@ impl Host {
             () = Box::pin(reconciler.run(desired.subscribe(), &observed)) => panic!("it never ends"),
             () = sleep(Duration::from_mins(1)) => {}
         }
-        observed.borrow().statuses.as_ref().unwrap()["p"].reports["db"].clone()
+        observed.borrow().statuses.as_ref().unwrap()["p"].reports[self.names[0]].clone()
     }
 
     /// Removes the container, as `docker rm -f` does.
@@ -186,6 +190,7 @@ async fn no_container_starts_on_an_empty_path_in_place_of_its_disk() {
         ("the same disk", (Some(1), true), (Some(1), true), true),
         ("no disk", (Some(1), true), (None, false), false),
         ("no disk, and nothing written yet", (Some(1), false), (None, false), false),
+        ("no disk, and a stranger's files", (Some(1), true), (None, true), false),
         ("a blank disk", (Some(1), true), (Some(2), false), false),
         ("a copy on another disk", (Some(1), true), (Some(2), true), true),
         ("deleted by its owner", (Some(1), true), (Some(1), false), true),
@@ -196,6 +201,41 @@ async fn no_container_starts_on_an_empty_path_in_place_of_its_disk() {
         let names_disk = report.error.is_some_and(|error| error.contains("mounted at /mnt."));
         assert_eq!(names_disk, !starts, "{what}");
     }
+}
+
+#[test]
+fn content_on_another_disk_counts_unless_that_has_the_bare_mount_point() {
+    let disk = |at: &str| Disk { mount_point: at.to_owned(), created: None };
+    for (present, has_content, lacks) in [
+        ("/srv", true, true),
+        ("/srv/disk/db", true, false),
+        ("/other", true, false),
+        ("/other", false, true),
+    ] {
+        let found = FoundPath { disk: Some(disk(present)), has_content };
+        assert_eq!(found.lacks(&disk("/srv/disk")), lacks, "{present} {has_content}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_note_of_one_instance_stops_all_that_run_without_that_disk() {
+    let paths = ["/mnt/data".to_owned()].into();
+    let mut host = Host::new(&Program { restart: Restart::Always, paths, ..Program::default() });
+    host.names = &["other"];
+    host.engine.set_path("/mnt/data", path((Some(1), true)));
+    host.run().await;
+
+    // Outside of overlay networks, the Engine starts the container.
+    host.engine.cut_power();
+    host.engine.set_path("/mnt/data", path((None, true)));
+    host.engine.boot();
+    host.names = &["db", "other"];
+    assert_eq!(host.run().await.phase, Phase::Created);
+    host.names = &["other"];
+    assert_eq!(host.run().await.phase, Phase::Exited);
+
+    host.engine.set_path("/mnt/data", path((Some(1), true)));
+    assert_eq!(host.run().await.phase, Phase::Running);
 }
 
 #[tokio::test(start_paused = true)]

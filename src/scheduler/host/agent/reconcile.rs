@@ -227,6 +227,9 @@ impl<R: Runtime> Reconciler<R> {
             guarded.with_data.extend(guarded.disks.keys().cloned());
             self.guard_note.want(guarded);
         }
+        if self.disk_gate.has_misplaced() {
+            projects.outdate_all();
+        }
         if self.guard_note.store() || self.disk_gate.is_looking() {
             self.wake_by(time::now() + ENGINE_PAUSE);
         }
@@ -416,6 +419,9 @@ impl<R: Runtime> Reconciler<R> {
         if instance.wanted.is_active() || instance.wanted == Wanted::Keep {
             for container in containers.iter().filter(|container| container.report.phase.is_alive())
             {
+                if self.disk_gate.take_misplaced(&key.name) {
+                    self.work.interrupt(key.clone(), container, "a container without its disk");
+                }
                 match self.data_gate.check_run(instance, container) {
                     Ok(found) => stamps = found,
                     Err(older) => {

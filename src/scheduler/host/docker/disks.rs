@@ -12,6 +12,7 @@ use crate::runtime::{Disk, FoundPath};
 
 /// Source: `statfs(2)`.
 const TMPFS_MAGIC: FsWord = 0x0102_1994;
+const EXFAT_MAGIC: FsWord = 0x2011_BAB0;
 
 /// See [`Runtime::look_at`](crate::Runtime::look_at). This blocks for as long as a file server doesn't answer.
 pub(super) fn look_at(paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
@@ -28,21 +29,33 @@ fn look(path: &Path) -> io::Result<FoundPath> {
         existing = existing.parent().ok_or(io::ErrorKind::NotFound)?;
     }
 
-    let has_content =
-        existing == path && (!path.is_dir() || host_data::volumes::has_data_files(path)?);
+    // A file server may keep root out of a folder.
+    let has_files = || host_data::volumes::has_data_files(path).unwrap_or(true);
+    let has_content = existing == path && (!path.is_dir() || has_files());
     Ok(FoundPath { disk: disk_of(&existing.canonicalize()?)?, has_content })
 }
 
 fn disk_of(path: &Path) -> io::Result<Option<Disk>> {
+    let Some(top) = mount_point(path)? else { return Ok(None) };
+    let system = statfs(top)?;
+    // Sockets, devices and the kernel's own files are no data.
+    if system.f_type == TMPFS_MAGIC || system.f_blocks == 0 {
+        return Ok(None);
+    }
+
+    // exFAT dates its root at each mount.
+    let created = fs::metadata(top)?.created().ok().filter(|_| system.f_type != EXFAT_MAGIC);
+    let created = created.and_then(|at| Some(at.duration_since(UNIX_EPOCH).ok()?.as_secs()));
+    Ok(Some(Disk { mount_point: top.display().to_string(), created }))
+}
+
+/// The top folder of the file system that has `path`, unless that is the root.
+fn mount_point(path: &Path) -> io::Result<Option<&Path>> {
     let device = fs::metadata(path)?.dev();
     let mut top = path;
     while let Some(parent) = top.parent() {
         if fs::metadata(parent)?.dev() != device {
-            let is_in_memory = statfs(top)?.f_type == TMPFS_MAGIC;
-            let created = fs::metadata(top)?.created().ok().filter(|_| !is_in_memory);
-            let created =
-                created.and_then(|at| Some(at.duration_since(UNIX_EPOCH).ok()?.as_secs()));
-            return Ok(Some(Disk { mount_point: top.display().to_string(), created }));
+            return Ok(Some(top));
         }
         top = parent;
     }
@@ -54,19 +67,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_has_the_disk_on_which_it_is_or_would_be_created() {
-        let folder = tempfile::tempdir().unwrap();
-        let link = folder.path().join("link");
-        std::os::unix::fs::symlink("/proc/sys", &link).unwrap();
+    fn only_a_mounted_file_system_with_data_is_a_disk() {
+        let top = |path| mount_point(Path::new(path)).unwrap();
+        assert_eq!([top("/proc/sys/kernel"), top("/")], [Some(Path::new("/proc")), None]);
 
-        for (path, expected) in [
-            (Path::new("/proc/sys/kernel"), Some("/proc")),
-            (Path::new("/proc/missing/data"), Some("/proc")),
-            (&link, Some("/proc")),
-            (Path::new("/missing/data"), None),
-        ] {
-            let disk = look(path).unwrap().disk;
-            assert_eq!(disk.map(|disk| disk.mount_point).as_deref(), expected, "{path:?}");
+        for path in ["/proc/sys/kernel", "/dev/null", "/missing/data"] {
+            assert_eq!(look(Path::new(path)).unwrap().disk, None, "{path}");
         }
     }
 

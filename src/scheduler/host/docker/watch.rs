@@ -45,13 +45,14 @@ const COMPARE_INTERVAL: Duration = Duration::from_mins(1);
 pub(super) const INSPECTIONS_MAX: usize = 8;
 /// The events that change a report or the inventory. Those of exec, which each health check causes,
 /// are not among them.
-const EVENTS: [&str; 10] = [
+const EVENTS: [&str; 11] = [
     "create",
     "start",
     "die",
     "oom",
     "destroy",
     "delete",
+    "prune", // Engine 20.10 reports no `destroy` for the volumes of a prune
     "rename",
     "pause",
     "unpause",
