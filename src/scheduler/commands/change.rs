@@ -61,6 +61,7 @@ pub fn apply(
         state.volumes.iter().filter(|(_, record)| record.project == name).map(|(volume, _)| volume)
     };
     let mut project = subject(state, name, change, given)?;
+    super::data_hosts::note(state, name, &mut project);
     project.revision += 1;
     project.expectation = None;
     // Services that are stopped or gone would meet the expectation of a failed deployment without working.

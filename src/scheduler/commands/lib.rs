@@ -16,6 +16,7 @@ mod change;
 mod checkouts;
 mod conversion;
 mod copy_volumes;
+mod data_hosts;
 mod harms;
 mod held_files;
 mod history;

@@ -28,8 +28,14 @@ pub async fn check_ownership(fleet: &Fleet, files: &Project) -> Result<()> {
     let Some(deployed) = deployed else { return Ok(()) };
 
     // The usual case needs no git.
-    if deployed.has_folder_of(&folder_of(files))
-        || deployed.is_application_of(&origin_of(files).await)
+    let folder = folder_of(files);
+    if deployed.has_folder_of(&folder) {
+        return Ok(());
+    }
+
+    let hosts = fleet.hosts().await?.hosts;
+    if !deployed.is_installed_apart(&folder, |machine| hosts.contains_key(machine))
+        && deployed.is_application_of(&origin_of(files).await)
     {
         return Ok(());
     }

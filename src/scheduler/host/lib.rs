@@ -39,7 +39,7 @@ pub use host_data::files::FileKeeper;
 pub use host_data::saved_logs::LogKeeper;
 pub use host_data::volumes;
 pub use runtime::{
-    Container, Containers, Creation, Disk, Disks, FoundPath, FoundVolume, Guarded, Inventory,
+    Container, Containers, Creation, Disk, Disks, FoundDisks, FoundVolume, Guarded, Inventory,
     ReplacedContainer, Runtime, RuntimeError, Volumes,
 };
 pub use standby::Standbys;

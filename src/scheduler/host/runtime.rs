@@ -1,7 +1,6 @@
 //! What the scheduler needs of a host's container engine. Docker and the simulation implement it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,38 +108,25 @@ impl Guarded {
 pub struct Disk {
     /// Where it is mounted.
     pub mount_point: String,
-    /// When it was created, in seconds since 1970. `None` if that is unknown, or changes with each boot.
+    /// When it was created, in seconds since 1970. `None` if that is unknown.
     pub created: Option<u64>,
+}
+
+impl Disk {
+    /// Whether `present` is this disk. Content proves nothing, because anything may have written to a bare mount point or a new disk.
+    pub(crate) fn is(&self, present: Option<&Self>) -> bool {
+        present.is_some_and(|present| {
+            present.mount_point == self.mount_point
+                && present.created.zip(self.created).is_none_or(|(new, old)| new == old)
+        })
+    }
 }
 
 /// The disk of each writable path of a container. A path without one has no entry.
 pub type Disks = BTreeMap<String, Disk>;
 
-/// What a host has at a path.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FoundPath {
-    /// The disk on which it is, or would be created.
-    pub disk: Option<Disk>,
-    /// Whether it exists, and is more than empty folders.
-    pub has_content: bool,
-}
-
-impl FoundPath {
-    /// Whether a container that has run on `disk` would start without its data.
-    ///
-    /// Content proves nothing while the disk is not mounted, because anything may have written to the bare mount point. Another disk
-    /// passes once it has the data. A folder that its owner has deleted passes too.
-    pub(crate) fn lacks(&self, disk: &Disk) -> bool {
-        let Some(present) = &self.disk else { return true };
-        if present.mount_point != disk.mount_point {
-            let is_bare = Path::new(&disk.mount_point).starts_with(&present.mount_point);
-            return is_bare || !self.has_content;
-        }
-
-        let is_another = present.created.zip(disk.created).is_some_and(|(new, old)| new != old);
-        is_another && !self.has_content
-    }
-}
+/// The disk on which each path is, or would be created.
+pub type FoundDisks = BTreeMap<String, Option<Disk>>;
 
 /// All volumes of an engine by their names, also the anonymous ones.
 pub type Volumes = BTreeMap<String, FoundVolume>;
@@ -229,10 +215,7 @@ pub trait Runtime: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), RuntimeError>> + Send;
 
     /// Looks at paths of the host. The result lacks those that can't be read.
-    fn look_at(
-        &self,
-        paths: BTreeSet<String>,
-    ) -> impl Future<Output = BTreeMap<String, FoundPath>> + Send;
+    fn look_at(&self, paths: BTreeSet<String>) -> impl Future<Output = FoundDisks> + Send;
 
     /// What [`Self::remember_guarded`] has stored last, also for an earlier agent.
     fn remembered_guarded(&self) -> Guarded;

@@ -58,7 +58,7 @@ impl Harm {
     fn effect(self) -> &'static str {
         match self {
             Self::EmptiedVariable => {
-                "this would empty variables that have had a value, because they are not set here"
+                "this would empty variables that have had a value, because they are empty or not set here"
             }
             Self::DefaultedVariable => {
                 "these variables have had a value, and would get the file's default"
@@ -96,8 +96,9 @@ impl Harm {
     fn cure(self) -> &'static str {
         match self {
             Self::EmptiedVariable => {
-                "To keep a value, set it, or store it with \"portolan secret set\". A line of an env_file must be in that \
-                 file, or be stored with \"portolan secret set --from-env-file FILE\""
+                "To keep a value, set it, or store it with \"portolan secret set\". An empty variable of the shell overrides \
+                 that, so unset it. A line of an env_file must be in that file, or be stored with \
+                 \"portolan secret set --from-env-file FILE\""
             }
             Self::DefaultedVariable => {
                 "To keep a value, set it, or store it with \"portolan secret set\""

@@ -25,6 +25,7 @@
 pub mod alerts;
 pub mod api;
 pub mod backups;
+pub mod binds;
 pub mod confinement;
 mod copy_problems;
 mod cron;
@@ -74,8 +75,8 @@ pub use problem::{IngressProblem, Problem, date};
 pub use reasons::Trouble;
 pub use records::{
     Assignment, Attribute, Autoscale, Basis, Bookmark, Comeback, Condition, Constraint, CopyData,
-    Cron, DataHome, DataOfCopies, Dependency, Entry, Exit, FailedHook, FormerContainer, Goal,
-    Handover, HandoverResult, Healing, Health, History, HomeKind, HomeNeed, Host, HostFiles,
+    Cron, DataHome, DataHosts, DataOfCopies, Dependency, Entry, Exit, FailedHook, FormerContainer,
+    Goal, Handover, HandoverResult, Healing, Health, History, HomeKind, HomeNeed, Host, HostFiles,
     HostSettings, Image, Instance, JobRun, Journal, KeptServices, Loss, Move, Network,
     NotedVariables, OnFailure, Options, OrderOptions, OwnData, Phase, Placement, Platform, Policy,
     Port, Presence, PrimaryRule, Progress, Project, Reach, ReleasePart, Report, Resources, Restart,

@@ -4,8 +4,8 @@
 //! one. The path alone doesn't tell them apart, because each clone of one application has another path too. So each `up` leaves
 //! an [`Origin`], and a command whose project is only named after its folder compares its own with that.
 //!
-//! The evidence counts in this order: the very same folder, the place in a git repository, the services, and for a folder
-//! with a name such as `docker` also the folder above it. A wrong refusal costs one `name:` in the file, so doubt refuses.
+//! The evidence counts in this order: the very same folder, two folders on two hosts, the place in a git repository, the services,
+//! and for a folder with a name such as `docker` also the folder above it. A wrong refusal costs one `name:` in the file, so doubt refuses.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -55,6 +55,15 @@ impl Origin {
     pub fn has_folder_of(&self, command: &Self) -> bool {
         self.folder == command.folder
             && (self.machine.is_empty() || self.machine == command.machine)
+    }
+
+    /// Whether the files of a command are in another folder of another host of the cluster. Under Docker Compose, that is a second
+    /// installation, even of the same application.
+    pub fn is_installed_apart(&self, command: &Self, is_host: impl Fn(&str) -> bool) -> bool {
+        self.machine != command.machine
+            && self.folder != command.folder
+            && is_host(&self.machine)
+            && is_host(&command.machine)
     }
 
     /// Whether the files of a command belong to the application of this deployment.
@@ -118,6 +127,24 @@ mod tests {
             repository,
             digest,
             services: pairs.map(|(name, image)| (name.to_owned(), image_stem(image))).collect(),
+        }
+    }
+
+    #[test]
+    fn two_folders_on_two_hosts_are_two_installations() {
+        let deployed = origin("h1:/srv/anna/app app/ 1");
+        for (command, is_apart) in [
+            ("h2:/srv/ben/app app/ 1", true),
+            ("h2:/srv/anna/app app/ 1", false),
+            ("h1:/srv/ben/app app/ 1", false),
+            ("laptop:/srv/ben/app app/ 1", false),
+        ] {
+            let is_host = |machine: &str| machine.starts_with('h');
+            assert_eq!(
+                deployed.is_installed_apart(&origin(command), is_host),
+                is_apart,
+                "{command}"
+            );
         }
     }
 

@@ -183,12 +183,13 @@ fn bring_home(notes: &Project<'_>, h2: &Host) {
 }
 
 fn wait_for_disk(project: &Project<'_>) {
+    const MISSING: &str = "was on the disk at /srv/disk/mnt, and no disk is mounted";
     let note = project.host.file("agent/compose/guarded.json");
     project.shell("mkdir mnt; mkfs.ext4 -q image 8M; mount -o loop image mnt; compose up -d");
     project.wait_for(&format!("grep -q /srv/disk/mnt {}", note.display()), seconds(10));
 
-    project
-        .fails("compose stop; umount mnt; compose start", &["no longer mounted at /srv/disk/mnt."]);
+    project.fails("compose stop; umount mnt; compose start", &[MISSING]);
+    project.fails("compose run --rm -T app true", &[MISSING]);
     project.shell("compose down app; compose up -d; compose down");
 }
 

@@ -17,6 +17,7 @@ use fleet_types::api::{
     ProjectView, Relocation,
 };
 use fleet_types::confinement::ambiguous_volume;
+use fleet_types::images::ImageMemory;
 use fleet_types::ingress::{CLAIMS, dns_changes};
 use fleet_types::labels::{HOST_INGRESS_ADDRESS, HOST_LOGIN};
 use fleet_types::limits::{LABELS_MAX, NAME_BYTES_MAX, PROJECT_BYTES_MAX};
@@ -30,6 +31,7 @@ use planner::transfers::{add_other_projects, relocation};
 
 use super::dry_run::foresee;
 use super::error::{AdminError, refuse};
+use super::memory::decoded;
 use super::renewed_networks::Renewed;
 use super::review::Command;
 use super::sender::Sender;
@@ -292,7 +294,7 @@ impl Admin {
 
             let conversions = self.assume_converted(&mut state, name, change, manner)?;
             let blob = |id: &str| stored_blob(&records, name, id).cloned();
-            let (mut changed, mut relocation) = self.apply(&state, name, change, &blob)?;
+            let (mut changed, mut relocation) = self.apply(&state, name, change, &records)?;
             if let Some(relocation) = &mut relocation {
                 add_other_projects(&state, name, relocation, |project, id| {
                     stored_blob(&records, project, id)
@@ -359,12 +361,16 @@ impl Admin {
         state: &State,
         name: &str,
         change: &Change,
-        blob: &dyn Fn(&str) -> Option<Raw>,
+        records: &BTreeMap<String, Stored<Raw>>,
     ) -> Result<(Changed, Option<Relocation>)> {
+        let memory: ImageMemory = decoded(records.get(&format!("{}{name}", keys::PINNED)))?;
         let given = Given {
-            first: self.first_record(state, name, change),
+            first: Project {
+                data_hosts: memory.data_hosts,
+                ..self.first_record(state, name, change)
+            },
             now: time::wall_seconds(),
-            blob,
+            blob: &|id| stored_blob(records, name, id).cloned(),
         };
         let changed = apply(state, name, change, &given)?;
         let relocation = relocation_of(state, (name, &changed.project), change, &given)?;

@@ -56,7 +56,7 @@ fn look(folder: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<Content> 
         return Ok(Content::Unknown);
     }
 
-    if has_files(&folder.join("_data"), |path| mount_points.contains(path))? {
+    if has_files(&folder.join("_data"), mount_points)? {
         File::create(folder.join(NOTE))?;
         return Ok(Content::Noted);
     }
@@ -69,16 +69,7 @@ fn has_device(options: &[u8]) -> bool {
     !options.is_ok_and(|options| options["MountDevice"] == "")
 }
 
-/// Whether a folder has more than folders and empty files, which the Engine creates as mount points.
-///
-/// # Errors
-///
-/// If it can't be read.
-pub fn has_data_files(folder: &Path) -> io::Result<bool> {
-    has_files(folder, |_| true)
-}
-
-fn has_files(data: &Path, is_mount_point: impl Fn(&Path) -> bool) -> io::Result<bool> {
+fn has_files(data: &Path, mount_points: &BTreeSet<PathBuf>) -> io::Result<bool> {
     let (mut folders, mut count) = (vec![PathBuf::new()], 0);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(data.join(&folder))? {
@@ -92,7 +83,10 @@ fn has_files(data: &Path, is_mount_point: impl Fn(&Path) -> bool) -> io::Result<
 
             if kind.is_dir() {
                 folders.push(path);
-            } else if !(kind.is_file() && is_mount_point(&path) && entry.metadata()?.len() == 0) {
+            } else if !(kind.is_file()
+                && mount_points.contains(&path)
+                && entry.metadata()?.len() == 0)
+            {
                 return Ok(true);
             }
         }

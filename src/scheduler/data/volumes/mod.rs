@@ -19,7 +19,7 @@ mod shelf;
 mod sizes;
 mod verify;
 
-pub use anonymous::{Content, has_data_files, keep_left_behind, look_into};
+pub use anonymous::{Content, keep_left_behind, look_into};
 pub(crate) use backups::foreign_writer;
 pub use backups::{Backups, Gate, Seeds, end_pause};
 pub use keeper::Keeper;

@@ -7,7 +7,7 @@
 //! An edit is written last, when the server has agreed to the deployment, so that a refused command changes no file.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use engines::files::{Arrival, Destination, Difference, Kind, Offer, Remote, Request, Tree};
@@ -101,7 +101,7 @@ impl Files<'_> {
                 }
                 Difference::Unedited => {}
                 // A former home host still has the data from before the move. From now on, a change of it is noticed.
-                Difference::Unrelated if has_standby || Path::new(&data.source).is_dir() => {}
+                Difference::Unrelated if has_standby => {}
                 Difference::Unrelated | Difference::BothChanged => {
                     harms.add(Harm::UnsentEdit, name, &place);
                 }

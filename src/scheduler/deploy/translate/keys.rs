@@ -155,7 +155,7 @@ pub const KEYS: &[(&str, &str)] = &[
     ("x-shared", "belongs on a volume: [all hosts reach its storage](volumes.md#volume-plugins)"),
     (
         "x-singleton",
-        "`true` guarantees that two replicas never run at once; `false` allows [several writers](volumes.md#nfs), and lets a [worker](high-availability.md#jobs-and-workers) fail over at once",
+        "`true` [keeps two replicas from running at once](high-availability.md#singletons); `false` allows [several writers](volumes.md#nfs), and lets a [worker](high-availability.md#jobs-and-workers) fail over at once",
     ),
     ("x-standby", "rejected here; at the top level, it keeps the project's data on a second host"),
     (

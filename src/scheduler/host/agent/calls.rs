@@ -28,7 +28,7 @@ pub(super) struct StepInput {
     pub needs_pre_stop: bool,
     /// For a start.
     pub runs_pre_start: bool,
-    /// For a start: the disks that the host must have.
+    /// For a creation or a start: the disks that the host must have.
     pub disks: Disks,
 }
 
@@ -61,6 +61,11 @@ impl<R: Runtime> StepCall<R> {
     pub(super) async fn run(self, step: Step, signals: Signals) -> Result<Done, RuntimeError> {
         let Self { runtime, key, input, permits } = &self;
 
+        // The command line itself starts the container of `run`, so a creation is checked too.
+        if step.needs_template() {
+            disk_gate::require(&**runtime, &input.disks).await?;
+        }
+
         // A start takes its permits by itself.
         let _permit = match (&step, permits) {
             (Step::Start(_) | Step::Revive(_), _) | (_, None) => None,
@@ -85,8 +90,6 @@ impl<R: Runtime> StepCall<R> {
                 runtime.create(creation).await?;
             }
             (Step::Start(id) | Step::Revive(id), Some((_, template))) => {
-                disk_gate::require(&**runtime, &input.disks).await?;
-
                 // These steps may take long, so they hold no permit.
                 let Signals { has_passed_pre_start, superseded, is_left } = signals;
                 if input.runs_pre_start

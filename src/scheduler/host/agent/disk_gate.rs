@@ -10,11 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet_types::Instance;
+use fleet_types::binds::mounted_paths;
+use fleet_types::template::Template;
 use tokio::task::JoinSet;
 
 use super::link::Assignments;
 use crate::runtime::{
-    Container, Containers, Disk, Disks, FoundPath, Runtime, RuntimeError, Volumes,
+    Container, Containers, Disk, Disks, FoundDisks, Runtime, RuntimeError, Volumes,
 };
 
 /// The writable paths of instances, by the names of these.
@@ -28,7 +30,7 @@ pub(super) struct DiskGate<R> {
     /// Those of them that this look has found without their disks.
     misplaced: BTreeSet<String>,
     /// A file server that stalls must not hold the reconciler up.
-    looking: JoinSet<BTreeMap<String, FoundPath>>,
+    looking: JoinSet<FoundDisks>,
 }
 
 impl<R: Runtime> DiskGate<R> {
@@ -81,9 +83,9 @@ impl<R: Runtime> DiskGate<R> {
         self.noted != before
     }
 
-    fn take_in(&mut self, found: &BTreeMap<String, FoundPath>) {
+    fn take_in(&mut self, found: &FoundDisks) {
         for (name, paths) in &self.looked {
-            if lacking(&self.disks_of(name, paths), found).is_some() {
+            if lacking(&self.disks_of(paths), found).is_some() {
                 self.misplaced.insert(name.clone());
                 continue;
             }
@@ -92,38 +94,32 @@ impl<R: Runtime> DiskGate<R> {
             // A path that can't be read keeps its note.
             disks.retain(|path, _| paths.contains(path) && !found.contains_key(path));
             disks.extend(
-                paths
-                    .iter()
-                    .filter_map(|path| Some((path.clone(), found.get(path)?.disk.clone()?))),
+                paths.iter().filter_map(|path| Some((path.clone(), found.get(path)?.clone()?))),
             );
         }
     }
 
-    /// The disks that [`require`] has to find before a container starts.
-    pub(super) fn needed(&self, name: &str, instance: &Instance, container: &Container) -> Disks {
-        if self.noted.is_empty() {
-            return Disks::new();
-        }
-        self.disks_of(name, &paths_of(instance, container, &self.runtime.volumes()))
+    /// The disks that [`require`] has to find before a container is created or started.
+    pub(super) fn needed(&self, template: &Template, container: Option<&Container>) -> Disks {
+        // Only the container has the paths with their placeholders filled in.
+        let mut paths = container.map_or_default(|container| container.bound_paths.clone());
+        paths.extend(mounted_paths(template).map(|(path, _)| path.to_owned()));
+        self.disks_of(&paths)
     }
 
-    /// A new replica or the run of a job has no note of its own yet.
-    fn disks_of(&self, name: &str, paths: &BTreeSet<String>) -> Disks {
-        let all = self.noted.values().chain(self.noted.get(name)).flatten();
-        let own = all.filter(|(path, _)| paths.contains(*path));
+    /// The notes of all instances count, because a new replica or the run of a job has none yet.
+    fn disks_of(&self, paths: &BTreeSet<String>) -> Disks {
+        let own = self.noted.values().flatten().filter(|(path, _)| paths.contains(*path));
         own.map(|(path, disk)| (path.clone(), disk.clone())).collect()
     }
 }
 
 /// The first path whose disk is missing.
-fn lacking<'a>(
-    disks: &'a Disks,
-    found: &BTreeMap<String, FoundPath>,
-) -> Option<(&'a String, &'a Disk)> {
-    disks.iter().find(|(path, disk)| found.get(*path).is_some_and(|found| found.lacks(disk)))
+fn lacking<'a>(disks: &'a Disks, found: &FoundDisks) -> Option<(&'a String, &'a Disk)> {
+    disks.iter().find(|(path, disk)| found.get(*path).is_some_and(|found| !disk.is(found.as_ref())))
 }
 
-/// Fails if the host lacks one of these disks. The start is tried again, so it succeeds when the disk is back.
+/// Fails if the host lacks one of these disks. The step is tried again, so it succeeds when the disk is back.
 pub(super) async fn require(runtime: &impl Runtime, disks: &Disks) -> Result<(), RuntimeError> {
     if disks.is_empty() {
         return Ok(());
@@ -131,9 +127,11 @@ pub(super) async fn require(runtime: &impl Runtime, disks: &Disks) -> Result<(),
 
     let found = runtime.look_at(disks.keys().cloned().collect()).await;
     let Some((path, disk)) = lacking(disks, &found) else { return Ok(()) };
+    let is_mounted = found[path].as_ref().is_some_and(|new| new.mount_point == disk.mount_point);
+    let fate = if is_mounted { "another disk" } else { "no disk" };
     Err(RuntimeError::Failed(format!(
-        "{path} was on a disk that is no longer mounted at {}. Mount that disk, or a new one with the data. To go on with what the \
-         path has now, run \"portolan compose down SERVICE\" for each service that mounts it, and then \"up\"",
+        "{path} was on the disk at {}, and {fate} is mounted there now. Mount the former disk. Or, once the path has the data that \
+         you want, run \"portolan compose down SERVICE\" for each service that mounts it, and then \"up\"",
         disk.mount_point
     )))
 }

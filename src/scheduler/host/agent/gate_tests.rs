@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::hold_tests::Store;
 use super::link::{Desired, Observed};
 use super::reconcile::Reconciler;
-use crate::runtime::{Disk, FoundPath, Runtime};
+use crate::runtime::{Disk, Runtime};
 use crate::simulated::{DiskImage, Engine, Program};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -161,95 +161,74 @@ async fn a_container_on_an_older_disk_is_stopped_and_its_volumes_get_no_new_stam
     assert_eq!((hold(&report), report.phase), (None, Phase::Running));
 }
 
-/// A host whose container has run on `/mnt/data`, and that has booted since. The pairs are as for [`path`].
-async fn booted_with(before: (Option<u64>, bool), after: (Option<u64>, bool)) -> Host {
+const DATA: &str = "/mnt/data";
+
+/// The disk with this number, mounted at `/mnt`.
+fn disk(number: u64) -> Disk {
+    Disk { mount_point: "/mnt".to_owned(), created: Some(number) }
+}
+
+/// A host whose container has run with [`DATA`] on one disk, and that has booted with another one.
+async fn booted_with(before: Option<Disk>, after: Option<Disk>, is_on_overlay: bool) -> Host {
+    let paths = [DATA.to_owned()].into();
     let host = Host::new(&Program {
         restart: Restart::Always,
-        is_on_overlay: true,
-        paths: ["/mnt/data".to_owned()].into(),
+        is_on_overlay,
+        paths,
         ..Program::default()
     });
-    host.engine.set_path("/mnt/data", path(before));
+    host.engine.set_path(DATA, before);
     host.run().await;
 
     host.engine.cut_power();
-    host.engine.set_path("/mnt/data", path(after));
+    host.engine.set_path(DATA, after);
     host.engine.boot();
     host
 }
 
-/// A path on the disk with this number or else on the root file system, and whether it has content.
-fn path((disk, has_content): (Option<u64>, bool)) -> FoundPath {
-    let disk = disk.map(|number| Disk { mount_point: "/mnt".to_owned(), created: Some(number) });
-    FoundPath { disk, has_content }
-}
-
 #[tokio::test(start_paused = true)]
-async fn no_container_starts_on_an_empty_path_in_place_of_its_disk() {
-    for (what, before, after, starts) in [
-        ("the same disk", (Some(1), true), (Some(1), true), true),
-        ("no disk", (Some(1), true), (None, false), false),
-        ("no disk, and nothing written yet", (Some(1), false), (None, false), false),
-        ("no disk, and a stranger's files", (Some(1), true), (None, true), false),
-        ("a blank disk", (Some(1), true), (Some(2), false), false),
-        ("a copy on another disk", (Some(1), true), (Some(2), true), true),
-        ("deleted by its owner", (Some(1), true), (Some(1), false), true),
-        ("never on a disk", (None, true), (None, false), true),
+async fn no_container_runs_without_the_disk_of_its_path() {
+    let root = Disk { mount_point: "/".to_owned(), ..disk(1) };
+    for (before, after, refusal) in [
+        (Some(disk(1)), Some(disk(1)), None),
+        (Some(disk(1)), Some(Disk { created: None, ..disk(1) }), None),
+        (Some(disk(1)), None, Some("no disk")),
+        (Some(disk(1)), Some(root), Some("no disk")),
+        (Some(disk(1)), Some(disk(2)), Some("another disk")),
+        (None, Some(disk(1)), None),
     ] {
-        let report = booted_with(before, after).await.run().await;
-        assert_eq!(report.phase == Phase::Running, starts, "{what}");
-        let names_disk = report.error.is_some_and(|error| error.contains("mounted at /mnt."));
-        assert_eq!(names_disk, !starts, "{what}");
-    }
-}
+        for is_on_overlay in [true, false] {
+            let what = format!("{before:?} to {after:?}, {is_on_overlay}");
+            let host = booted_with(before.clone(), after.clone(), is_on_overlay).await;
+            let runs = || host.engine.contents()[0].0.report.phase == Phase::Running;
+            assert!(!(is_on_overlay && refusal.is_some() && runs()), "{what}");
 
-#[test]
-fn content_on_another_disk_counts_unless_that_has_the_bare_mount_point() {
-    let disk = |at: &str| Disk { mount_point: at.to_owned(), created: None };
-    for (present, has_content, lacks) in [
-        ("/srv", true, true),
-        ("/srv/disk/db", true, false),
-        ("/other", true, false),
-        ("/other", false, true),
-    ] {
-        let found = FoundPath { disk: Some(disk(present)), has_content };
-        assert_eq!(found.lacks(&disk("/srv/disk")), lacks, "{present} {has_content}");
+            let error = host.run().await.error;
+            assert_eq!(runs(), refusal.is_none(), "{what}");
+            assert!(refusal.is_none_or(|text| error.unwrap().contains(text)), "{what}");
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_note_of_one_instance_stops_all_that_run_without_that_disk() {
-    let paths = ["/mnt/data".to_owned()].into();
-    let mut host = Host::new(&Program { restart: Restart::Always, paths, ..Program::default() });
-    host.names = &["other"];
-    host.engine.set_path("/mnt/data", path((Some(1), true)));
-    host.run().await;
+async fn the_note_of_one_instance_holds_all_with_that_path_until_the_disk_is_back() {
+    let mut host = booted_with(Some(disk(1)), None, true).await;
+    host.names = &["new", "db"];
+    assert_eq!(host.run().await.phase, Phase::Absent);
 
-    // Outside of overlay networks, the Engine starts the container.
-    host.engine.cut_power();
-    host.engine.set_path("/mnt/data", path((None, true)));
-    host.engine.boot();
-    host.names = &["db", "other"];
-    assert_eq!(host.run().await.phase, Phase::Created);
-    host.names = &["other"];
-    assert_eq!(host.run().await.phase, Phase::Exited);
-
-    host.engine.set_path("/mnt/data", path((Some(1), true)));
+    host.engine.set_path(DATA, Some(disk(1)));
     assert_eq!(host.run().await.phase, Phase::Running);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_container_waits_for_its_disk_until_that_is_back_or_its_instance_has_ended() {
-    let host = booted_with((Some(1), true), (None, false)).await;
+async fn the_note_of_a_disk_outlasts_its_container_and_ends_with_its_instance() {
+    let mut host = booted_with(Some(disk(1)), None, true).await;
     host.remove_container().await;
-    assert_eq!(host.run().await.phase, Phase::Created);
-    host.engine.set_path("/mnt/data", path((Some(1), true)));
-    assert_eq!(host.run().await.phase, Phase::Running);
-
-    let mut host = booted_with((Some(1), true), (None, false)).await;
-    for (order, wanted) in [(2, Wanted::Remove), (3, Wanted::Run)] {
+    for (order, wanted, runs) in
+        [(1, Wanted::Run, false), (2, Wanted::Remove, false), (3, Wanted::Run, true)]
+    {
         (host.instance.order, host.instance.wanted) = (order, wanted);
-        assert_eq!(host.run().await.phase == Phase::Running, wanted == Wanted::Run);
+        assert_eq!(host.run().await.phase == Phase::Running, runs, "{order}");
     }
 }
 

@@ -611,8 +611,9 @@ impl<R: Runtime> Reconciler<R> {
 
         if self.work.is_free(key) {
             let input = step_input(instance, containers, &report);
-            let disks = current(instance, containers)
-                .map_or_default(|container| self.disk_gate.needed(&key.name, instance, container));
+            let disks = template.as_ref().map_or_default(|(_, template)| {
+                self.disk_gate.needed(template, current(instance, containers))
+            });
             self.work.start(key.clone(), step, StepInput { with: template, disks, ..input });
         }
         with_hold(report, self.work.hold(key))

@@ -36,7 +36,7 @@ pub(super) fn removed_container(
     let last = last.filter(|last| last.order == instance.order && !last.started_at.is_empty())?;
     let runs_once = instance.spec.restart == Restart::Never;
     let has_ended = if containers.is_empty() {
-        runs_once || last.is_stopped && !instance.spec.is_singleton
+        runs_once || last.is_stopped
     } else {
         let mut reports = containers.iter().map(|container| &container.report);
         let is_forgotten =

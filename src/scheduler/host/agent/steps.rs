@@ -26,7 +26,7 @@ pub(super) enum Step {
         id: String,
         with_volumes: bool,
     },
-    /// Remove a container that no assignment has.
+    /// Put a container aside whose end no user has asked for, or else remove it.
     RemoveStray(String),
     /// Remove a container whose volumes wait for the next one, or for their new name.
     RemoveForMove(String, Luggage),
@@ -90,10 +90,7 @@ pub(super) fn next_step(
     Notes { owes_start, is_unproven }: Notes,
 ) -> Option<Step> {
     let Some(instance) = instance else {
-        return containers.first().map(|container| match remove(container, false) {
-            Step::Remove { id, .. } => Step::RemoveStray(id),
-            stop => stop,
-        });
+        return containers.first().map(|container| put_aside(container));
     };
 
     // The report of a container that has stopped has all that it wrote. The leader reads there why it stays.
@@ -108,6 +105,9 @@ pub(super) fn next_step(
         }
         Wanted::Keep | Wanted::Retire => None,
         Wanted::Pull => Some(Step::Pull),
+        Wanted::Remove if instance.options.keeps_container => {
+            containers.first().map(|container| put_aside(container))
+        }
         Wanted::Remove | Wanted::Purge => {
             containers.first().map(|container| remove(container, instance.wanted == Wanted::Purge))
         }
@@ -175,7 +175,8 @@ fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option
         return None;
     }
     // A job that a reboot has cut short may have done half of its work.
-    let runs_once = instance.spec.is_job && instance.spec.restart == Restart::Never;
+    let is_job = instance.spec.is_job || instance.may_be_job;
+    let runs_once = is_job && instance.spec.restart == Restart::Never;
     let goes_on = container.was_interrupted && !runs_once;
     if report.phase == Phase::Created || is_stale || goes_on || owes_start {
         return Some(Step::Start(report.id.clone()));
@@ -186,7 +187,8 @@ fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option
         Restart::OnFailure => report.exit_code != 0,
         Restart::Always => true,
     };
-    (instance.spec.is_singleton && restarts).then(|| Step::Revive(report.id.clone()))
+    (instance.spec.is_singleton && restarts && !report.is_stopped)
+        .then(|| Step::Revive(report.id.clone()))
 }
 
 /// Whether the steps of `pre_start` come before the next start. A start after a reboot is not the one that was ordered.
@@ -206,6 +208,13 @@ fn vacate(instance: &Instance, container: &Container) -> Step {
     }
 }
 
+fn put_aside(container: &Container) -> Step {
+    match remove(container, false) {
+        Step::Remove { id, .. } => Step::RemoveStray(id),
+        stop => stop,
+    }
+}
+
 fn remove(container: &Container, with_volumes: bool) -> Step {
     let id = container.report.id.clone();
     if container.report.phase.is_alive() {
@@ -221,7 +230,7 @@ mod tests {
 
     use super::*;
 
-    /// `ID:INCARNATION:PHASE`, and `:temporary` or `:interrupted`.
+    /// `ID:INCARNATION:PHASE`, and `:temporary`, `:interrupted` or `:stopped`.
     fn container(text: &str) -> Container {
         let parts: Vec<_> = text.split(':').collect();
         let phase = serde_json::from_value(parts[2].into()).unwrap();
@@ -230,7 +239,13 @@ mod tests {
             incarnation: parts[1].to_owned(),
             has_temporary_name: parts.contains(&"temporary"),
             was_interrupted: parts.contains(&"interrupted"),
-            report: Report { id: parts[0].to_owned(), phase, started_at, ..Report::default() },
+            report: Report {
+                id: parts[0].to_owned(),
+                phase,
+                started_at,
+                is_stopped: parts.contains(&"stopped"),
+                ..Report::default()
+            },
             ..Container::default()
         }
     }
@@ -251,7 +266,10 @@ mod tests {
     fn a_container_that_leaves_as_empty_is_only_stopped_if_it_has_content() {
         let mut leaving = Instance { wanted: Wanted::Remove, ..Instance::default() };
         leaving.options.spares_content = true;
+        let mut rebalanced = leaving.clone();
+        rebalanced.options.keeps_container = true;
         for (instance, text, is_empty, expected) in [
+            (Some(&rebalanced), "a:old:exited", true, r#"Some(RemoveStray("a"))"#),
             (Some(&leaving), "a:old:running", true, r#"Some(Stop("a"))"#),
             (
                 Some(&leaving),
@@ -304,6 +322,7 @@ mod tests {
         };
         let mut migration = run.clone();
         migration.spec.is_job = true;
+        let import = Instance { may_be_job: true, ..run.clone() };
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
             (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
@@ -330,6 +349,7 @@ mod tests {
             (&run, "b:new:exited", "None"),
             (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
             (&migration, "b:new:exited:interrupted", "None"),
+            (&import, "b:new:exited:interrupted", "None"),
             (&job(false), "b:new:created", r#"Some(Start("b"))"#),
             (&job(false), "b:new:exited:interrupted", "None"),
             (&job(true), "", "None"),
@@ -337,6 +357,7 @@ mod tests {
             (&again, "b:new:exited", r#"Some(Start("b"))"#),
             (&done, "b:new:exited", "None"),
             (&singleton, "b:new:exited", r#"Some(Revive("b"))"#),
+            (&singleton, "b:new:exited:stopped", "None"),
             (&order(Wanted::Prepare), "b:new:created", "None"),
             (
                 &vacating,

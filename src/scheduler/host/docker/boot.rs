@@ -77,7 +77,7 @@ impl Boot {
         with_data.retain(|name| {
             disks.get(name).is_some_and(|own| {
                 let found = disks::look_at(own.keys().cloned().collect());
-                found.iter().any(|(path, found)| found.lacks(&own[path]))
+                found.iter().any(|(path, found)| !own[path].is(found.as_ref()))
             })
         });
         self

@@ -1,6 +1,6 @@
 //! Finds the disk on which a path of the host is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
@@ -8,43 +8,38 @@ use std::{fs, io};
 
 use rustix::fs::{FsWord, statfs};
 
-use crate::runtime::{Disk, FoundPath};
+use crate::runtime::{Disk, FoundDisks};
 
 /// Source: `statfs(2)`.
-const TMPFS_MAGIC: FsWord = 0x0102_1994;
-const EXFAT_MAGIC: FsWord = 0x2011_BAB0;
+const TMPFS: FsWord = 0x0102_1994;
+/// ext4, XFS, Btrfs and ZFS store when their top folder was created. Others may make that time up at each mount.
+const WITH_CREATION_TIME: [FsWord; 4] = [0xEF53, 0x5846_5342, 0x9123_683E, 0x2FC1_2FC1];
 
 /// See [`Runtime::look_at`](crate::Runtime::look_at). This blocks for as long as a file server doesn't answer.
-pub(super) fn look_at(paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
+pub(super) fn look_at(paths: BTreeSet<String>) -> FoundDisks {
     let found = paths.into_iter().filter_map(|path| {
-        let found = look(Path::new(&path)).ok()?;
-        Some((path, found))
+        let disk = disk_of(Path::new(&path)).ok()?;
+        Some((path, disk))
     });
     found.collect()
 }
 
-fn look(path: &Path) -> io::Result<FoundPath> {
+fn disk_of(path: &Path) -> io::Result<Option<Disk>> {
     let mut existing = path;
     while !existing.try_exists()? {
         existing = existing.parent().ok_or(io::ErrorKind::NotFound)?;
     }
+    let real = existing.canonicalize()?;
+    let Some(top) = mount_point(&real)? else { return Ok(None) };
 
-    // A file server may keep root out of a folder.
-    let has_files = || host_data::volumes::has_data_files(path).unwrap_or(true);
-    let has_content = existing == path && (!path.is_dir() || has_files());
-    Ok(FoundPath { disk: disk_of(&existing.canonicalize()?)?, has_content })
-}
-
-fn disk_of(path: &Path) -> io::Result<Option<Disk>> {
-    let Some(top) = mount_point(path)? else { return Ok(None) };
-    let system = statfs(top)?;
     // Sockets, devices and the kernel's own files are no data.
-    if system.f_type == TMPFS_MAGIC || system.f_blocks == 0 {
+    let system = statfs(top)?;
+    if system.f_type == TMPFS || system.f_blocks == 0 {
         return Ok(None);
     }
 
-    // exFAT dates its root at each mount.
-    let created = fs::metadata(top)?.created().ok().filter(|_| system.f_type != EXFAT_MAGIC);
+    let created = fs::metadata(top)?.created().ok();
+    let created = created.filter(|_| WITH_CREATION_TIME.contains(&system.f_type));
     let created = created.and_then(|at| Some(at.duration_since(UNIX_EPOCH).ok()?.as_secs()));
     Ok(Some(Disk { mount_point: top.display().to_string(), created }))
 }
@@ -72,23 +67,7 @@ mod tests {
         assert_eq!([top("/proc/sys/kernel"), top("/")], [Some(Path::new("/proc")), None]);
 
         for path in ["/proc/sys/kernel", "/dev/null", "/missing/data"] {
-            assert_eq!(look(Path::new(path)).unwrap().disk, None, "{path}");
+            assert_eq!(disk_of(Path::new(path)).unwrap(), None, "{path}");
         }
-    }
-
-    #[test]
-    fn what_the_engine_creates_for_mounts_is_no_content() {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
-        let has_content = || look(&data).unwrap().has_content;
-        fs::write(folder.path().join("beside"), "other").unwrap();
-        assert!(!has_content());
-
-        fs::create_dir_all(data.join("nested")).unwrap();
-        fs::write(data.join("nested/mount-point"), "").unwrap();
-        assert!(!has_content());
-
-        fs::write(data.join("nested/rows"), "1").unwrap();
-        assert!(has_content());
     }
 }

@@ -23,6 +23,11 @@ const MEMORY_SECONDS: u64 = 60;
 /// shutdown, in seconds.
 const DOWNTIME_SECONDS_MAX: u64 = 600;
 
+/// How long after a user's signal an exit counts as its effect, in seconds.
+const STOP_SECONDS_MAX: u64 = 600;
+/// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, with which users ask a program for something other than its end.
+const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
+
 /// The exit code after SIGKILL.
 const KILLED: i64 = 137;
 
@@ -119,6 +124,17 @@ pub(super) struct ExitSigns {
     pub(super) code: Option<i64>,
     /// When the agent has begun to stop the container, in seconds since 1970.
     pub(super) stop_began: Option<u64>,
+    /// When somebody else has last sent it a signal to end, in seconds since 1970.
+    pub(super) signalled: Option<u64>,
+}
+
+impl ExitSigns {
+    /// Takes in the Engine's event `kill`, which `docker stop` causes too.
+    pub(super) fn note_signal(&mut self, signal: &str, now: u64) {
+        if self.stop_began.is_none() && !RELOAD_SIGNALS.contains(&signal) {
+            self.signalled = Some(now);
+        }
+    }
 }
 
 /// When the Engine's containers last had to stop, in seconds since 1970.
@@ -230,7 +246,11 @@ impl Observed {
 
     /// Keeps [`Report::is_stopped`] only if nothing but a command has stopped the container. Call it when `was_interrupted`
     /// is known.
-    pub(super) fn settle_stop(&mut self, before: Option<&Self>) {
+    pub(super) fn settle_stop(&mut self, before: Option<&Self>, signs: ExitSigns) {
+        // The Engine restarts no singleton, so only the signal tells its stop from a crash.
+        let is_effect = |at: u64| at > self.started && self.finished <= at + STOP_SECONDS_MAX;
+        let has_crashed = self.container.is_singleton && !signs.signalled.is_some_and(is_effect);
+
         let Container { report, was_interrupted, .. } = &mut self.container;
         // A prune takes it through the state `removing`.
         let was_stopped = before
@@ -238,7 +258,8 @@ impl Observed {
             .is_some_and(|earlier| earlier.is_stopped && earlier.started_at == report.started_at);
         report.is_stopped = (report.is_stopped || was_stopped && report.phase == Phase::Exited)
             && !*was_interrupted
-            && !self.has_error;
+            && !self.has_error
+            && !has_crashed;
     }
 
     /// Adds what the Engine forgets at each start. `was_killed` says that it has reported a lack of memory
@@ -417,6 +438,23 @@ mod tests {
     }
 
     #[test]
+    fn only_the_signal_of_a_user_shows_that_a_singleton_was_stopped() {
+        for (what, signal, seconds_before, stop_began, expected) in [
+            ("docker stop", "15", 5, None, true),
+            ("a crash after a reload", "1", 5, None, false),
+            ("a crash long after a signal", "15", 3600, None, false),
+            ("the agent's own stop", "15", 5, Some(NOON - 6), false),
+        ] {
+            let mut signs = ExitSigns { stop_began, ..ExitSigns::default() };
+            signs.note_signal(signal, NOON - seconds_before);
+            let mut seen = observed("exited", 0, "12:00");
+            seen.container.is_singleton = true;
+            seen.settle_stop(None, signs);
+            assert_eq!(seen.container.report.is_stopped, expected, "{what}");
+        }
+    }
+
+    #[test]
     fn times_are_read() {
         assert_eq!(seconds("2024-02-29T12:00:00.123456789Z"), Some(NOON));
         assert_eq!(seconds("2024-03-01T01:30:00.1+13:30"), Some(NOON));
@@ -505,7 +543,7 @@ mod tests {
             ("restarting", "12:00", None, None, Some((NOON, 0))),
         ] {
             let mut seen = observed(status, 0, finished);
-            seen.note_exit(before.as_ref(), &mut ExitSigns { code, stop_began });
+            seen.note_exit(before.as_ref(), &mut ExitSigns { code, stop_began, signalled: None });
             let exit = seen.container.report.last_exit;
             assert_eq!(exit.map(|exit| (exit.at, exit.code)), expected, "{status} {finished}");
             before = Some(seen);
@@ -517,7 +555,7 @@ mod tests {
         for (code, expected) in [(0, false), (1, false), (KILLED, true)] {
             let mut seen = observed("exited", 0, "11:59");
             seen.was_out_of_memory = true;
-            seen.note_exit(None, &mut ExitSigns { code: Some(code), stop_began: None });
+            seen.note_exit(None, &mut ExitSigns { code: Some(code), ..ExitSigns::default() });
             assert_eq!(
                 seen.container.report.last_exit.unwrap().is_out_of_memory,
                 expected,

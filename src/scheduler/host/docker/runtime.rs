@@ -1,6 +1,6 @@
 //! The calls of [`Runtime`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ use super::watch::Cache;
 use super::{disks, hooks, luggage, observe, pre_start, set_aside};
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, FoundPath, Guarded, Inventory, ReplacedContainer, Runtime,
+    Container, Containers, Creation, FoundDisks, Guarded, Inventory, ReplacedContainer, Runtime,
     RuntimeError, Volumes, by_project,
 };
 
@@ -344,7 +344,7 @@ impl Runtime for Docker {
         self.write_stamps(volumes, stamp).await
     }
 
-    async fn look_at(&self, paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
+    async fn look_at(&self, paths: BTreeSet<String>) -> FoundDisks {
         tokio::task::spawn_blocking(move || disks::look_at(paths)).await.unwrap_or_default()
     }
 

@@ -45,9 +45,10 @@ const COMPARE_INTERVAL: Duration = Duration::from_mins(1);
 pub(super) const INSPECTIONS_MAX: usize = 8;
 /// The events that change a report or the inventory. Those of exec, which each health check causes,
 /// are not among them.
-const EVENTS: [&str; 11] = [
+const EVENTS: [&str; 12] = [
     "create",
     "start",
+    "kill",
     "die",
     "oom",
     "destroy",
@@ -188,6 +189,9 @@ impl Cache {
                 && attributes.contains_key(labels::INSTANCE)
                 && attributes.get(labels::NODE) == Some(&self.node_id);
             match actor.id {
+                Some(id) if event.action.as_deref() == Some("kill") => {
+                    self.note_signal(id, attributes.get("signal"));
+                }
                 Some(id) if is_own => {
                     self.mark(&id);
                     if event.action.as_deref() == Some("die") {
@@ -198,6 +202,15 @@ impl Cache {
                 }
                 _ => self.host_changes += 1,
             }
+        }
+    }
+
+    /// Only the report of a singleton depends on who has ended it.
+    fn note_signal(&mut self, id: String, signal: Option<&String>) {
+        if let Some(signal) = signal
+            && self.containers.get(&id).is_some_and(|cached| cached.container.is_singleton)
+        {
+            self.exit_signs.entry(id).or_default().note_signal(signal, time::wall_seconds());
         }
     }
 
@@ -437,7 +450,9 @@ impl Docker {
         let mut observed = Observed::new(&found, time::wall_seconds());
         observed.remember(before.as_ref(), was_killed, time::wall_seconds());
 
-        let mut signs = ExitSigns { code, ..latest };
+        // An Engine that ends sends the same signals. And with `restart: always`, its next start ends a stop by hand.
+        let signalled = latest.signalled.filter(|_| outage.is_none());
+        let mut signs = ExitSigns { code, signalled, ..latest };
         observed.note_exit(before.as_ref(), &mut signs);
         if latest.code != code {
             signs.code = latest.code;
@@ -454,7 +469,7 @@ impl Docker {
             || was_fenced
             || self.was_stopped_by_gate(&found, &observed)
             || observed.was_interrupted(before.as_ref(), outage);
-        observed.settle_stop(before.as_ref());
+        observed.settle_stop(before.as_ref(), signs);
         self.note_run(&mut cache.roles, &observed.container);
         cache.contents.note(engine, &found, &observed);
         cache.containers.insert(id, observed);

@@ -1,6 +1,6 @@
 //! The calls to a simulated host: those of the scheduler, and those of a test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::machine::{DiskImage, Machine, Run};
 use super::program::Program;
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, FoundPath, FoundVolume, Guarded, Inventory, Runtime,
+    Container, Containers, Creation, Disk, FoundDisks, FoundVolume, Guarded, Inventory, Runtime,
     RuntimeError, Volumes,
 };
 
@@ -100,8 +100,8 @@ impl Engine {
         self.change(Machine::boot);
     }
 
-    /// Says what the host has at a path.
-    pub fn set_path(&self, path: &str, found: FoundPath) {
+    /// Says on which disk a path of the host is.
+    pub fn set_path(&self, path: &str, found: Option<Disk>) {
         self.machine.lock().paths.insert(path.to_owned(), found);
     }
 
@@ -216,7 +216,7 @@ impl Runtime for Engine {
         Arc::new(all.collect())
     }
 
-    async fn look_at(&self, paths: BTreeSet<String>) -> BTreeMap<String, FoundPath> {
+    async fn look_at(&self, paths: BTreeSet<String>) -> FoundDisks {
         let mut found = self.machine.lock().paths.clone();
         found.retain(|path, _| paths.contains(path));
         found

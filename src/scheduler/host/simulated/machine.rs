@@ -13,7 +13,7 @@ use super::program::Program;
 use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
 use crate::Candidates;
 use crate::runtime::{
-    Container, Containers, Creation, FoundPath, Guarded, RuntimeError, by_project,
+    Container, Containers, Creation, FoundDisks, Guarded, RuntimeError, by_project,
 };
 
 /// The exit code of a container that a power cut has ended.
@@ -93,7 +93,7 @@ pub(super) struct Machine {
     pub ordered: BTreeSet<String>,
     pub handovers: BTreeSet<String>,
     pub guarded: Guarded,
-    pub paths: BTreeMap<String, FoundPath>,
+    pub paths: FoundDisks,
     held: BTreeMap<String, Held>,
     /// The containers of `held`, in the order of their ids. Each change keeps this and `next_event` current, because a
     /// thousand hosts share the processors of one test.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `planner`, `dry_run` | the entrance: [`plan`]; all steps of a change, for `--dry-run` |
 //! | `view`, `draft` | a project as it is; the plan that grows |
-//! | `pins`, `copy_pins` | which services stay together, and the host to which their data binds them; the same for one copy |
+//! | `pins`, `copy_pins`, `data_hosts` | which services stay together, and the host to which their data binds them; the same for one copy |
 //! | `roles` | that a primary changes last, and hands its role over first |
 //! | `newest`, `start_order` | which copy has the newest data; that the others start after it |
 //! | `safeguards`, `needed_volumes` | which containers their hosts fence; that none starts on empty or older data |
@@ -28,6 +28,7 @@
 mod anonymous;
 mod choose;
 mod copy_pins;
+mod data_hosts;
 mod dependencies;
 mod downtime;
 mod draft;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Action;
-use fleet_types::{Goal, Service, Standing, Trouble, Wanted};
+use fleet_types::{Goal, Move, Service, Standing, Trouble, Wanted};
 
 use super::anonymous::needs_last_look;
 use super::dependencies::{gate, is_still_needed};
 use super::draft::Draft;
 use super::roles::{hand_over, has_heir, stops_later};
+use super::safeguards::is_only_replica;
 use super::view::{Placed, PlanningView};
 use crate::reasons::{Cause, Failure, WhyStuck};
 
@@ -30,8 +31,14 @@ pub(super) fn remove(
     } else {
         matches!(why, Cause::Leaves(_)) && needs_last_look(view, placed)
     };
+    // An only replica may have files outside of its volumes, and nobody has asked for its move.
+    let is_rebalanced = matches!(why, Cause::MovesTo(_))
+        && matches!(placed.instance.history.moved, Some(Move::Leaving(_)));
+    let service = project.services.get(&placed.instance.service);
+    let keeps_container = is_rebalanced && service.is_some_and(is_only_replica);
     draft.edit_and_order(placed, |next| {
         next.wanted = wanted;
+        next.options.keeps_container = keeps_container;
         next.options.spares_content = spares_content;
     });
 }

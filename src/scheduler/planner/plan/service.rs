@@ -137,6 +137,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
                 .into_iter()
                 .partition(|container| self.pins.own.contains_key(&container.number));
             pinned.chunks(1).for_each(|container| self.add(container));
+            let free = self.return_to_data(free);
             self.add(&free);
         }
 
@@ -463,7 +464,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
     }
 
     /// Checks a host that is not a matter of choice. It may be drained or cut off, because there is no other one.
-    fn check_pinned_host(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
+    pub(super) fn check_pinned_host(&mut self, host: &'a str) -> Result<(), Unfit<'a>> {
         let Updater { view, service, .. } = self.updater;
         match view.rules(service).admits(host) {
             Ok(()) | Err(Unfit::Drained | Unfit::CutOff) => {
@@ -611,7 +612,6 @@ fn was_stopped_by_hand(view: &PlanningView<'_>, placed: &Placed<'_>) -> bool {
     let last_seen = view.state.now.saturating_sub(down_for);
     report.is_stopped
         && instance.wanted == Wanted::Run
-        && !instance.spec.is_singleton
         && placed.is_order_done()
         && report.last_exit.is_some_and(|exit| exit.at + STOPPED_SECONDS_MIN <= last_seen)
 }

@@ -264,8 +264,10 @@ impl<'a> PlanningView<'a> {
         }
 
         // One that was never ordered to start has no data, unless it has replaced another one.
-        let is_new =
-            instance.wanted == Wanted::Pull && report.id.is_empty() && instance.luggage.is_none();
+        let is_new = instance.wanted == Wanted::Pull
+            && report.id.is_empty()
+            && instance.luggage.is_none()
+            && self.project.data_host(&instance.service, instance.number) != Some(placed.host);
         let is_taken_over = self.project.taken_over.as_deref() == Some(placed.host);
         let reason = service.placement.stays.as_deref().or(placed.report.keeps_data.as_deref());
         let (is_removed, kind) =

@@ -171,6 +171,8 @@ pub(crate) enum WhyHere<'a> {
     Peers(SpreadPeers),
     #[error("Docker Compose has run it here")]
     TakenOver,
+    #[error("it has written to a path of this host")]
+    HadData,
     #[error("each host runs one")]
     Global,
     #[error("the last run was here")]

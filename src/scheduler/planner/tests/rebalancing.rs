@@ -181,6 +181,27 @@ fn a_project_is_not_taken_apart_and_comes_home_after_a_failure() {
 }
 
 #[test]
+fn an_only_replica_that_moves_home_leaves_its_container_behind() {
+    let mut watched = Watched::with_new_host(3, &json!({"web": web(1)}));
+    watched.fleet.cut(&["h1"], 60);
+    watched.fleet.bring_back("h1");
+
+    let mut is_kept = Vec::new();
+    for _ in 0..3600 {
+        watched.look(0);
+        if watched.fleet.progress().is_busy {
+            watched.fleet.step();
+        }
+        let all =
+            watched.fleet.state.assignments["p"].values().flat_map(|own| own.instances.values());
+        let removed = all.filter(|instance| instance.wanted == Wanted::Remove);
+        is_kept.extend(removed.map(|instance| instance.options.keeps_container));
+    }
+    is_kept.dedup();
+    assert_eq!((watched.fleet.hosts("web").as_str(), is_kept), ("h1", vec![true]));
+}
+
+#[test]
 fn single_copies_that_an_earlier_release_has_spread_stay() {
     let mut services = json!({"a": web(1), "b": web(1), "c": web(1)});
     let deploy = |services: &mut Value, spreads| {

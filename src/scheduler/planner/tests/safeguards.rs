@@ -301,3 +301,49 @@ fn a_replica_that_is_recreated_on_a_new_machine_with_the_old_name_needs_no_data(
         "{recreated:?}"
     );
 }
+
+#[test]
+fn an_only_replica_may_be_a_job_until_its_file_or_a_port_says_otherwise() {
+    for (app, expected) in [
+        (json!({}), true),
+        (json!({"replicas": 2}), false),
+        (json!({"restart": "always"}), false),
+        (json!({"allows_several_writers": true}), false),
+    ] {
+        let mut fleet = Fleet::new(3);
+        fleet.submit(&Fleet::deployment(&json!({"app": app})));
+        fleet.step();
+        assert_eq!(instance(&fleet, APP).may_be_job, expected, "{app}");
+    }
+
+    // A server closes its port before a shutdown ends it.
+    let mut fleet = fleet(&json!({}));
+    fleet.report(APP).has_no_port = true;
+    fleet.settle();
+    assert!(!instance(&fleet, APP).may_be_job);
+}
+
+#[test]
+fn a_replica_returns_to_the_host_on_which_it_has_written_to_a_path() {
+    let app = |excluded: &str| {
+        let constraints = [json!({"attribute": "hostname", "is_equal": false, "value": excluded})];
+        let placement =
+            json!({"stays": "writes to /srv/pg", "stays_for": "named", "constraints": constraints});
+        json!({"app": {"placement": placement}})
+    };
+    let remove = Change::Remove { services: ["app".to_owned()].into(), volumes: false };
+    let mut fleet = Fleet::new(3);
+    fleet.up(&app("h1"));
+    let own = fleet.hosts("app");
+
+    fleet.change(&remove);
+    fleet.cut(&[&own], 3600);
+    fleet.up(&app("h1"));
+    assert_eq!(fleet.hosts("app"), "", "the other host has an empty folder");
+    fleet.bring_back(&own);
+    assert_eq!(fleet.hosts("app"), own);
+
+    fleet.change(&remove);
+    fleet.up(&app(&own));
+    assert!(!["", &own].contains(&fleet.hosts("app").as_str()), "the file has chosen another host");
+}

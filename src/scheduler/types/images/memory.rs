@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::kept::name_hash;
 use crate::api::{Change, Deployment};
 use crate::origin::Origin;
-use crate::records::{Image, Project, Service};
+use crate::records::{DataHosts, Image, Project, Service};
 
 /// Maximum number of Engines whose tags are remembered for a service.
 const ENGINES_MAX: usize = 24;
@@ -41,6 +41,9 @@ pub struct ImageMemory {
     /// The services that have left the project, with only what they could lose when they return.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Service>,
+    /// [`Project::data_hosts`], for the next `up` after `down`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub data_hosts: DataHosts,
 }
 
 /// Who has built or pulled an image.
@@ -128,6 +131,7 @@ impl ImageMemory {
         }
         self.follow_origin(before, change);
         self.follow_removals(before, after);
+        self.data_hosts.clone_from(&after.data_hosts);
         self.bound(after);
     }
 

@@ -7,8 +7,10 @@
 //! Records have only what the files say, and the leader adds the rest to the entries. So the rule also covers the routes that an
 //! earlier release has stored, and the entry hosts of such a release.
 
+use std::collections::BTreeSet;
+
 use super::options::{ForwardAuth, RouteOptions};
-use super::route::Route;
+use super::route::{Route, wildcard_of};
 
 /// Adds to each route the protection that it inherits from the others.
 pub fn inherit_protection<'a>(routes: impl IntoIterator<Item = &'a mut Route>) {
@@ -31,25 +33,49 @@ pub(super) fn with_inherited<'a>(routes: impl IntoIterator<Item = &'a Route>) ->
     routes
 }
 
-/// The routes of `before` whose requests `after` serves with less protection, each with the key that it loses.
+/// The URLs that `after` serves with less protection than `before`, each as a route of `before` and with the key that it loses.
 pub fn lost_protections<'a>(
     before: impl IntoIterator<Item = &'a Route>,
     after: impl IntoIterator<Item = &'a Route>,
 ) -> Vec<(Route, &'static str)> {
-    let after = with_inherited(after);
-    let losses = with_inherited(before).into_iter().filter_map(|route| {
-        let key = route.lost_protection(after.iter())?;
+    let (mut before, after) = (with_inherited(before), with_inherited(after));
+    before.extend(taken_from_wildcards(&before, &after));
+    let losses = before.into_iter().filter_map(|route| {
+        let key = route.lost_protection(serving(&after, &route.host, &route.path)?)?;
         Some((route, key))
     });
     losses.collect()
 }
 
-impl Route {
-    /// The key that protects this route, if its requests are served without it by the routes that follow.
-    fn lost_protection<'a>(&self, next: impl Iterator<Item = &'a Self>) -> Option<&'static str> {
-        let covering = next.filter(|route| route.host == self.host && route.covers(&self.path));
-        let new = &covering.max_by_key(|route| route.path.len())?.options;
+/// The routes by which wildcards have served the host names that get their first own route.
+fn taken_from_wildcards(before: &[Route], after: &[Route]) -> Vec<Route> {
+    let known: BTreeSet<_> = before.iter().map(|route| &route.host).collect();
+    let mut urls = BTreeSet::new();
+    for new in after.iter().filter(|route| !known.contains(&route.host)) {
+        let wildcard = wildcard_of(&new.host);
+        let covering = before.iter().filter(|route| route.host == wildcard);
+        urls.extend(covering.chain([new]).map(|route| (&new.host, &route.path)));
+    }
 
+    let taken = urls.into_iter().filter_map(|(host, path)| {
+        let old = serving(before, host, path)?;
+        Some(Route { host: host.clone(), path: path.clone(), ..old.clone() })
+    });
+    taken.collect()
+}
+
+/// The route that gets the requests for a URL. A wildcard gets only those for a host name without any route of its own.
+fn serving<'r>(routes: &'r [Route], host: &str, path: &str) -> Option<&'r Route> {
+    let has_own = routes.iter().any(|route| route.host == host);
+    let host = if has_own { host } else { &wildcard_of(host) };
+    let covering = routes.iter().filter(|route| route.host == host && route.covers(path));
+    covering.max_by_key(|route| route.path.len())
+}
+
+impl Route {
+    /// The key that protects this route, and that the route lacks which gets its requests next.
+    fn lost_protection(&self, next: &Self) -> Option<&'static str> {
+        let new = &next.options;
         if self.options.has_users() && !new.has_users() {
             Some("basic_auth")
         } else if self.options.forward_auth.is_some() && new.forward_auth.is_none() {
@@ -176,6 +202,11 @@ mod tests {
             ("a.b users=u, a.b/x users=v", "a.b users=u, a.b/x", ""),
             ("a.b/x login=/in, a.b/x/y", "a.b/x/y", "/x/y forward_auth"),
             ("a.b allow=1, a.b/x", "a.b allow=1, a.b/x alone", "/x allow"),
+            ("*.b users=u", "*.b users=u, a.b/x", "/x basic_auth"),
+            ("*.b, *.b/x allow=1", "*.b, *.b/x allow=1, a.b", "/x allow"),
+            ("*.b users=u", "*.b users=u, a.b users=v, c.a.b", ""),
+            ("*.b users=u, a.b", "*.b users=u, a.b, a.b/x", ""),
+            ("*.b, a.b/x users=u", "*.b", "/x basic_auth"),
         ] {
             let lost = lost_protections(&routes(before), &routes(after));
             let lost: Vec<_> =

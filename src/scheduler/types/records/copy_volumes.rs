@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::placement::OwnData;
 use super::project::Service;
 use crate::limits::COPIES_WITH_VOLUMES_MAX;
 use crate::state::State;
@@ -68,6 +69,17 @@ impl Service {
     /// Whether it has any named volume.
     pub fn has_volumes(&self) -> bool {
         self.has_copy_volumes() || !self.placement.volumes.is_empty()
+    }
+
+    /// Whether each replica writes to a path of the host that a constraint has allowed. No volume shows afterwards which host
+    /// that was.
+    pub fn writes_to_own_host(&self) -> bool {
+        self.placement.stays_for == Some(OwnData::Named)
+            && !self.placement.backs_up_anonymous
+            && !self.has_copy_volumes()
+            && !self.is_global
+            && self.cron.is_none()
+            && self.one_off_of.is_none()
     }
 
     /// Whether it has a key that earlier releases would drop.

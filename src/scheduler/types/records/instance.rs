@@ -77,6 +77,10 @@ pub struct Instance {
     /// when the lease ends, as it stops a singleton.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_fenced: bool,
+    /// Whether it is an only replica without a restart policy that has never listened on a port. After a reboot, its host doesn't
+    /// start it again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_job: bool,
     /// Its anonymous volumes, from the begin of a move until it has a container again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub luggage: Option<Luggage>,
@@ -164,6 +168,9 @@ pub struct OrderOptions {
     /// For the commands that stop or restart it: whether it keeps running if its `pre_stop` fails.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_pre_stop: bool,
+    /// For [`Wanted::Remove`]: whether the host keeps the stopped container for some days, because no user has asked for its end.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_container: bool,
 }
 
 /// The settings of a service that a host needs for a container. A host can't read the project's record.
@@ -253,6 +260,9 @@ pub struct History {
     /// Whether it has run before the transfer of a volume, and has not been started since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resumes: bool,
+    /// Whether a port has shown that it is no job. This is only noted where that is in doubt.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_listened: bool,
     /// Why it is on this host, in words for the user.
     #[serde(flatten, with = "stored::reason")]
     pub reason: Sentence,

@@ -50,7 +50,8 @@ pub use host::{Host, HostFiles, HostSettings, Loss, Platform, Resources, VolumeH
 pub use instance::{Basis, History, Instance, OrderOptions, Rollout, Spec, Wanted};
 pub use placement::{Attribute, Constraint, HomeKind, HomeNeed, OwnData, Placement, Port};
 pub use project::{
-    Condition, Dependency, Goal, Image, Network, NotedVariables, Project, Restart, Service, Volume,
+    Condition, DataHosts, Dependency, Goal, Image, Network, NotedVariables, Project, Restart,
+    Service, Volume,
 };
 pub use reach::{Presence, Reach};
 pub use release::{KeptServices, ReleasePart, WhyKept};

@@ -17,6 +17,9 @@ use crate::ingress::Route;
 use crate::outcome::Expectation;
 use crate::peers::Traits;
 
+/// The name of a host for each replica, by its service and its number.
+pub type DataHosts = BTreeMap<String, BTreeMap<u32, String>>;
+
 /// A Compose project. It has none of the secrets of its files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,6 +47,9 @@ pub struct Project {
     pub volumes: BTreeMap<String, Volume>,
     /// The host on which Docker Compose ran the project before. Its containers there are replaced.
     pub taken_over: Option<String>,
+    /// The hosts on which replicas have [written to a path](Service::writes_to_own_host), as of the last command.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub data_hosts: DataHosts,
     /// Whether `down` removes the project.
     pub is_ending: bool,
     /// Whether `down` also deletes the volumes.
@@ -71,6 +77,12 @@ pub struct Project {
 }
 
 impl Project {
+    /// The host on which a replica has written to a path, if its service still does that.
+    pub fn data_host(&self, service: &str, number: u32) -> Option<&str> {
+        let host = self.data_hosts.get(service)?.get(&number)?;
+        self.services.get(service)?.writes_to_own_host().then_some(host)
+    }
+
     /// Whether the machine that is the home host has left the fleet. `host` is the one that has its name now.
     pub fn has_lost_home(&self, host: Option<&Host>) -> bool {
         self.home_id.as_ref().is_some_and(|id| host.is_none_or(|host| host.id != *id))
