@@ -21,9 +21,8 @@
 //! | `progress`, `update_outcome` | how many copies may change now; whether an update is complete or is rolled back |
 //! | `scaling`, `rebalance`, `healing`, `jobs` | what the fleet does without a command |
 //! | `removal`, `losses` | containers that leave, and the end of a project; when a host counts as gone |
-//! | `volumes` | which services stop while a volume is moved, restored or backed up |
+//! | `volumes`, `standby`, `standby_delay` | which services stop while a volume or the data of `x-standby` is moved, converted, restored or backed up |
 //! | `anonymous`, `moved_replicas` | how a replica with anonymous volumes leaves its host; which ones a move takes along |
-//! | `standby`, `standby_delay` | the same for a conversion or a planned move of `x-standby` |
 
 mod anonymous;
 mod choose;
