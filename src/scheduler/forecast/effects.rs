@@ -278,6 +278,14 @@ impl Harmed<'_> {
         self.service.1.cron.is_some() || self.project.1.is_job(self.service.0)
     }
 
+    /// Whether its container stays exited after a reboot.
+    fn may_be_job(&self) -> bool {
+        let assignment =
+            self.state.assignments.get(self.project.0).and_then(|all| all.get(self.host));
+        let mut instances = assignment.into_iter().flat_map(|own| own.instances.values());
+        instances.any(|copy| copy.service == self.service.0 && copy.may_be_job)
+    }
+
     fn of_copies(
         &self,
         before: Copies,
@@ -299,7 +307,8 @@ impl Harmed<'_> {
         };
 
         if left == 0 {
-            let text = format!("is down until {} is back: {why}", self.host);
+            let start = if self.may_be_job() { " and you start it again" } else { "" };
+            let text = format!("is down until {} is back{start}: {why}", self.host);
             let steps = if has_quorum { advisor.for_outage(self.outage()) } else { Vec::new() };
             let steps: Vec<_> = steps.iter().map(Remedy::to_string).collect();
             let remedy = (!steps.is_empty()).then(|| steps.join("; and by: "));

@@ -177,9 +177,11 @@ fn a_deployment_outlives_its_leader_and_a_singleton_never_runs_twice() {
     // The agent starts a singleton again after a crash, but not after `docker stop`.
     owner.run("kill -KILL $(docker inspect -f '{{.State.Pid}}' single-one-1)");
     wait_until("it runs again", seconds(30), starts, |now| now[1] != before[1]);
-    let stopped =
-        "sleep 1; docker stop single-one-1 >/dev/null; sleep 3; docker ps -qf name=single-one-1";
-    assert_eq!(owner.run(stopped).stdout, "");
+    owner.run("sleep 1; docker stop single-one-1; sleep 1");
+    owner.stop_agent();
+    owner.restart_agent();
+    wait_for_cluster(owner, 3, 3);
+    assert_eq!(owner.run("sleep 2; docker ps -qf name=single-one-1").stdout, "");
     single.shell("compose start one");
 
     // The host runs on, but reaches no server.

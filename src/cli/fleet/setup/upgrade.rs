@@ -24,6 +24,8 @@ use super::rolling::{Waiter, turn};
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The first release in which local users need a privilege, and the traffic is encrypted unless that is declined.
 const FIRST_CLOSED: &str = "0.8.0";
+/// The oldest release that works in one cluster with this one.
+const PREVIOUS: &str = "0.7.0";
 
 /// Upgrades hosts one at a time.
 ///
@@ -67,6 +69,7 @@ impl Upgrade {
                 newer.version()
             );
         }
+        check_rolling(members.iter().map(|member| (member.name.as_str(), member.version())))?;
         let waiter = Waiter { dialog: &dialog, timeout: self.timeout };
         let before = waiter.begin(&mut server).await?;
         let mut outdated = before.members.clone();
@@ -140,6 +143,17 @@ impl Upgrade {
     }
 }
 
+/// Refuses hosts that can't be upgraded one at a time. Each is given with its release.
+fn check_rolling<'a>(mut hosts: impl Iterator<Item = (&'a str, &'a str)>) -> Result<()> {
+    if let Some((name, release)) = hosts.find(|(_, release)| is_older(release, PREVIOUS)) {
+        bail!(
+            "{name} has Portolan {release}, and a rolling upgrade starts from {PREVIOUS}. Stop the agents on all hosts, install \
+             {VERSION} on each, and start them again"
+        );
+    }
+    Ok(())
+}
+
 /// What the upgrade changes for all hosts. `is_open` says that some run a release before [`FIRST_CLOSED`], whose `status` can't
 /// tell whether the traffic `is_undecided`. `traffic` is `None` if a host can't encrypt.
 fn cluster_plan(is_open: bool, is_undecided: bool, traffic: Option<bool>) -> Option<Plan> {
@@ -210,6 +224,13 @@ async fn upgrade(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rolling_upgrade_starts_from_the_previous_release() {
+        assert!(check_rolling([("h1", PREVIOUS), ("h2", VERSION)].into_iter()).is_ok());
+        let refusal = check_rolling([("h1", PREVIOUS), ("h2", "0.6.0")].into_iter()).unwrap_err();
+        assert!(refusal.to_string().starts_with("h2 has Portolan 0.6.0"));
+    }
 
     #[test]
     fn the_plan_names_what_closes() {

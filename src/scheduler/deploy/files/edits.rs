@@ -7,7 +7,7 @@
 //! An edit is written last, when the server has agreed to the deployment, so that a refused command changes no file.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use engines::files::{Arrival, Destination, Difference, Kind, Offer, Remote, Request, Tree};
@@ -102,6 +102,7 @@ impl Files<'_> {
                 Difference::Unedited => {}
                 // A former home host still has the data from before the move. From now on, a change of it is noticed.
                 Difference::Unrelated if has_standby => {}
+                Difference::Unrelated if self.is_on_host() && Path::new(&data.source).is_dir() => {}
                 Difference::Unrelated | Difference::BothChanged => {
                     harms.add(Harm::UnsentEdit, name, &place);
                 }
@@ -122,6 +123,10 @@ impl Files<'_> {
             (self.notify)(Notice::Path { name, text: &text });
         }
         Ok(edits)
+    }
+
+    fn is_on_host(&self) -> bool {
+        self.snapshot.hosts.hosts.contains_key(&crate::author::machine())
     }
 
     async fn compare(

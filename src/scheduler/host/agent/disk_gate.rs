@@ -70,7 +70,7 @@ impl<R: Runtime> DiskGate<R> {
         if let Some(Ok(found)) = self.looking.try_join_next() {
             self.take_in(&found);
         }
-        self.noted.retain(|name, disks| !disks.is_empty() && is_staying(assignments, name));
+        self.noted.retain(|name, disks| !disks.is_empty() && keeps_note(assignments, name));
 
         let running = running_paths(assignments, containers, &self.runtime.volumes());
         if running != self.looked && self.looking.is_empty() {
@@ -136,10 +136,14 @@ pub(super) async fn require(runtime: &impl Runtime, disks: &Disks) -> Result<(),
     )))
 }
 
-/// An assignment that this release can't read may have any instance.
-fn is_staying(assignments: &Assignments, name: &str) -> bool {
+/// The pool of a standby takes the place of a disk, and has a gate of its own. An assignment that this release can't read may have any
+/// instance.
+fn keeps_note(assignments: &Assignments, name: &str) -> bool {
     assignments.values().any(|assignment| match assignment {
-        Some(own) => own.instances.get(name).is_some_and(|instance| !instance.wanted.is_leaving()),
+        Some(own) => own
+            .instances
+            .get(name)
+            .is_some_and(|instance| !instance.wanted.is_leaving() && !instance.spec.uses_standby),
         None => true,
     })
 }

@@ -8,7 +8,9 @@ use base::time;
 use client::Client;
 use fleet_types::reasons::{Hold, LostData};
 use fleet_types::template::{NamedVolume, Template};
-use fleet_types::{Assignment, Instance, Phase, Report, Restart, Wanted};
+use fleet_types::{
+    Assignment, Instance, Phase, Report, Restart, RolloutCheck, RolloutStatus, Trouble, Wanted,
+};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -230,6 +232,29 @@ async fn the_note_of_a_disk_outlasts_its_container_and_ends_with_its_instance() 
         (host.instance.order, host.instance.wanted) = (order, wanted);
         assert_eq!(host.run().await.phase == Phase::Running, runs, "{order}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_note_of_a_disk_ends_when_the_data_gets_a_standby() {
+    let mut host = booted_with(Some(disk(1)), Some(disk(1)), true).await;
+    assert!(!host.engine.remembered_guarded().disks.is_empty());
+    host.instance.spec.uses_standby = true;
+    host.run().await;
+    assert!(host.engine.remembered_guarded().disks.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_a_reboot_has_cut_short_fails_its_rollout_check_and_is_a_trouble() {
+    let mut host = Host::new(&Program::default());
+    host.instance.may_be_job = true;
+    host.run().await;
+    host.engine.cut_power();
+    host.engine.boot();
+
+    let report = Report { exit_code: 0, ..host.run().await };
+    assert_eq!(Trouble::of(&host.instance, &report), Some(Trouble::Exited(0)));
+    host.instance.rollout.check = Some(RolloutCheck::default());
+    assert_ne!(host.run().await.rollout_status.unwrap().1, RolloutStatus::Pending);
 }
 
 #[tokio::test(start_paused = true)]

@@ -24,7 +24,7 @@ use super::link::{Assignments, Desired, Observed, Statuses};
 use super::projects::{Project, Projects};
 use super::removed::{anonymous_names, removed_container, report_without_container};
 use super::rollout_check::{Observation, RolloutChecker};
-use super::steps::{Notes, Step, current, needs_pre_start, next_step, split_spares};
+use super::steps::{Notes, Step, current, needs_pre_start, next_step, resumes, split_spares};
 use super::work::{Key, Work};
 use crate::runtime::{Container, Containers, Runtime, RuntimeError};
 use crate::standby::Gates;
@@ -517,9 +517,9 @@ impl<R: Runtime> Reconciler<R> {
         // The failures of an earlier order don't count, and a start has not ended before its hooks have.
         self.work.note_order(key, instance.order);
 
-        // A container that a reboot or the end of the lease has stopped has not failed.
+        // A container that a reboot or the end of the lease has stopped has not failed, if it starts again.
         let report = current(instance, containers)
-            .filter(|container| !container.was_interrupted && !self.work.was_fenced(key))
+            .filter(|container| !resumes(instance, container) && !self.work.was_fenced(key))
             .map(|container| &container.report);
         let report = report.filter(|_| !self.work.is_starting(key));
 
@@ -544,6 +544,7 @@ impl<R: Runtime> Reconciler<R> {
         let mut report = report.unwrap_or_else(|| report_without_container(instance, last));
         self.work.note_order(key, instance.order);
         report.is_crashing |= self.work.is_crashing(key);
+        report.is_cut_short = instance.may_be_job && shown.is_some_and(|it| it.was_interrupted);
         report.failed_hook = self.work.failed_hook(key);
         if instance.wanted == Wanted::Prepare || self.work.is_busy(key) || step.is_some() {
             self.templates.keep(&key.project, instance);

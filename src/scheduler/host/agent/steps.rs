@@ -174,11 +174,7 @@ fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option
     if instance.run.is_some() && report.phase != Phase::Created {
         return None;
     }
-    // A job that a reboot has cut short may have done half of its work.
-    let is_job = instance.spec.is_job || instance.may_be_job;
-    let runs_once = is_job && instance.spec.restart == Restart::Never;
-    let goes_on = container.was_interrupted && !runs_once;
-    if report.phase == Phase::Created || is_stale || goes_on || owes_start {
+    if report.phase == Phase::Created || is_stale || resumes(instance, container) || owes_start {
         return Some(Step::Start(report.id.clone()));
     }
 
@@ -189,6 +185,12 @@ fn start(instance: &Instance, container: &Container, owes_start: bool) -> Option
     };
     (instance.spec.is_singleton && restarts && !report.is_stopped)
         .then(|| Step::Revive(report.id.clone()))
+}
+
+/// Whether a container was interrupted, and starts again. A job doesn't, because it may have done half of its work.
+pub(super) fn resumes(instance: &Instance, container: &Container) -> bool {
+    let is_job = instance.spec.is_job || instance.may_be_job;
+    container.was_interrupted && !(is_job && instance.spec.restart == Restart::Never)
 }
 
 /// Whether the steps of `pre_start` come before the next start. A start after a reboot is not the one that was ordered.

@@ -25,8 +25,9 @@ const DOWNTIME_SECONDS_MAX: u64 = 600;
 
 /// How long after a user's signal an exit counts as its effect, in seconds.
 const STOP_SECONDS_MAX: u64 = 600;
-/// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, with which users ask a program for something other than its end.
-const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
+/// The signals with which users ask a program for something other than its end, unless one is its stop signal.
+const RELOAD_SIGNALS: [(&str, &str); 4] =
+    [("1", "HUP"), ("10", "USR1"), ("12", "USR2"), ("28", "WINCH")];
 
 /// The exit code after SIGKILL.
 const KILLED: i64 = 137;
@@ -101,7 +102,7 @@ pub(super) struct Observed {
     pub(super) root: Option<PathBuf>,
     /// When it was last started and when it last ended, in seconds since 1970.
     pub(super) started: u64,
-    finished: u64,
+    pub(super) finished: u64,
     /// The end of the last run that the agent itself has stopped.
     stopped_at: u64,
     was_out_of_memory: bool,
@@ -115,6 +116,8 @@ pub(super) struct Observed {
     pub(super) has_error: bool,
     /// Whether its restart policy is `unless-stopped`.
     restarts_unless_stopped: bool,
+    /// The name or the number of its stop signal, in upper case. It is empty for the default.
+    stop_signal: String,
 }
 
 /// What the agent knows of a container's exit besides its description.
@@ -130,8 +133,11 @@ pub(super) struct ExitSigns {
 
 impl ExitSigns {
     /// Takes in the Engine's event `kill`, which `docker stop` causes too.
-    pub(super) fn note_signal(&mut self, signal: &str, now: u64) {
-        if self.stop_began.is_none() && !RELOAD_SIGNALS.contains(&signal) {
+    pub(super) fn note_signal(&mut self, signal: &str, target: &Observed, now: u64) {
+        let stop = target.stop_signal.trim_start_matches("SIG");
+        let mut reloads =
+            RELOAD_SIGNALS.iter().filter(|(number, name)| stop != *number && stop != *name);
+        if self.stop_began.is_none() && !reloads.any(|(number, _)| *number == signal) {
             self.signalled = Some(now);
         }
     }
@@ -226,6 +232,11 @@ impl Observed {
                 !matches!(policy, RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)
             }) && state.error.as_deref().is_some_and(overlay::is_refusal),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
+            stop_signal: found
+                .config
+                .as_ref()
+                .and_then(|config| config.stop_signal.as_ref())
+                .map_or_default(|name| name.to_uppercase()),
             restarts_unless_stopped: policy == Some(RestartPolicyNameEnum::UNLESS_STOPPED),
         }
     }
@@ -441,14 +452,15 @@ mod tests {
     fn only_the_signal_of_a_user_shows_that_a_singleton_was_stopped() {
         for (what, signal, seconds_before, stop_began, expected) in [
             ("docker stop", "15", 5, None, true),
+            ("docker stop with its own signal", "28", 5, None, true),
             ("a crash after a reload", "1", 5, None, false),
             ("a crash long after a signal", "15", 3600, None, false),
             ("the agent's own stop", "15", 5, Some(NOON - 6), false),
         ] {
             let mut signs = ExitSigns { stop_began, ..ExitSigns::default() };
-            signs.note_signal(signal, NOON - seconds_before);
             let mut seen = observed("exited", 0, "12:00");
-            seen.container.is_singleton = true;
+            (seen.container.is_singleton, seen.stop_signal) = (true, "SIGWINCH".to_owned());
+            signs.note_signal(signal, &seen, NOON - seconds_before);
             seen.settle_stop(None, signs);
             assert_eq!(seen.container.report.is_stopped, expected, "{what}");
         }

@@ -208,9 +208,13 @@ impl Cache {
     /// Only the report of a singleton depends on who has ended it.
     fn note_signal(&mut self, id: String, signal: Option<&String>) {
         if let Some(signal) = signal
-            && self.containers.get(&id).is_some_and(|cached| cached.container.is_singleton)
+            && let Some(target) = self.containers.get(&id).filter(|it| it.container.is_singleton)
         {
-            self.exit_signs.entry(id).or_default().note_signal(signal, time::wall_seconds());
+            self.exit_signs.entry(id).or_default().note_signal(
+                signal,
+                target,
+                time::wall_seconds(),
+            );
         }
     }
 
@@ -450,8 +454,10 @@ impl Docker {
         let mut observed = Observed::new(&found, time::wall_seconds());
         observed.remember(before.as_ref(), was_killed, time::wall_seconds());
 
-        // An Engine that ends sends the same signals. And with `restart: always`, its next start ends a stop by hand.
-        let signalled = latest.signalled.filter(|_| outage.is_none());
+        let signalled = match outage {
+            Some(outage) => self.stop_by_hand(&observed, outage),
+            None => latest.signalled,
+        };
         let mut signs = ExitSigns { code, signalled, ..latest };
         observed.note_exit(before.as_ref(), &mut signs);
         if latest.code != code {
@@ -470,6 +476,7 @@ impl Docker {
             || self.was_stopped_by_gate(&found, &observed)
             || observed.was_interrupted(before.as_ref(), outage);
         observed.settle_stop(before.as_ref(), signs);
+        self.note_stop_by_hand(&observed, before.as_ref());
         self.note_run(&mut cache.roles, &observed.container);
         cache.contents.note(engine, &found, &observed);
         cache.containers.insert(id, observed);

@@ -3,12 +3,24 @@
 //! Any other host that its constraints allow would give it an empty folder. It is free again if its host has left the fleet, or if
 //! the file no longer allows that host.
 
-use fleet_types::Standing;
+use fleet_types::{Service, Standing};
 
 use super::service::{Missing, ServicePlanner};
 use super::updater::Updater;
-use super::view::Placed;
-use crate::reasons::{WhyHere, WhyUnplaced};
+use super::view::{Placed, PlanningView};
+use crate::reasons::{PinReason, WhyHere, WhyUnplaced};
+
+/// The host on which a replica has written to a path, unless it is free again.
+pub(super) fn allowed_host<'a>(
+    view: &PlanningView<'a>,
+    (name, service): (&str, &'a Service),
+    number: u32,
+) -> Option<&'a str> {
+    let host = view.project.data_host(name, number)?;
+    let is_allowed =
+        view.state.hosts.contains_key(host) && view.rules(service).meets_constraints(host).is_ok();
+    is_allowed.then_some(host)
+}
 
 impl<'a> ServicePlanner<'_, '_, 'a> {
     /// Creates the replicas that return, or lets them wait for their hosts. Returns those that need a host in this plan.
@@ -21,15 +33,17 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
                 continue;
             };
 
+            let reason = PinReason::WrittenPath { service: name, host };
             let hosts = view.copies(name).iter().map(|copy| copy.host).chain(taken.iter().copied());
             let present = hosts.filter(|other| *other == host).count();
             let is_allowed = view.rules(service).allows_replicas(present, 1);
             if let Err(unfit) = is_allowed.and_then(|()| self.check_pinned_host(host)) {
-                let why = WhyUnplaced::OnlyHostUnfit(WhyHere::HadData, unfit.of(host));
+                let why =
+                    WhyUnplaced::OnlyHostUnfit(WhyHere::Pinned(reason.clone()), unfit.of(host));
                 self.draft.unplaced(name, std::iter::once(container.name.as_str()), &why);
             } else {
                 self.loads.of(host).add(name, service);
-                self.create(&container, host, WhyHere::HadData);
+                self.create(&container, host, WhyHere::Pinned(reason));
                 taken.push(host);
             }
         }
@@ -44,11 +58,10 @@ impl<'a> ServicePlanner<'_, '_, 'a> {
 
     fn data_host(&self, container: &Missing<'a>) -> Option<&'a str> {
         let Updater { view, name, service, .. } = self.updater;
-        let host = view.project.data_host(name, container.number)?;
+        let host = allowed_host(view, (name, service), container.number)?;
         let is_same = |old: Placed<'_>| old.host == host && old.standing == Standing::Up;
-        let returns = container.instead_of.is_none_or(is_same)
-            && self.pins.of(container.number).is_none()
-            && view.rules(service).suits(host).is_ok();
+        let returns =
+            container.instead_of.is_none_or(is_same) && self.pins.of(container.number).is_none();
         returns.then_some(host)
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_types::{Service, Standing, State, VolumeHost};
 
 use super::copy_pins;
+use super::data_hosts::allowed_host;
 use super::gathering::Gathering;
 use super::loads::Loads;
 use super::peers::{PeerHosts, Peers};
@@ -176,6 +177,13 @@ fn demanded_host<'a>(
                 .as_deref()
                 .map(|host| (host, PinReason::Restored { service: name, host })),
         );
+        // While it has a container, that says where its data is.
+        let is_absent = view.copies(name).is_empty() && service.restored_on.is_none();
+        if let Some(host) =
+            allowed_host(view, (name, service), 1).filter(|_| is_together && is_absent)
+        {
+            demands.push((host, PinReason::WrittenPath { service: name, host }));
+        }
         if let Some(host) = taken_over(view, name).filter(|_| is_together) {
             demands.push((host, PinReason::TakenOver { service: name, host }));
         }

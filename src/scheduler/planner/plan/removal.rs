@@ -31,16 +31,26 @@ pub(super) fn remove(
     } else {
         matches!(why, Cause::Leaves(_)) && needs_last_look(view, placed)
     };
-    // An only replica may have files outside of its volumes, and nobody has asked for its move.
-    let is_rebalanced = matches!(why, Cause::MovesTo(_))
-        && matches!(placed.instance.history.moved, Some(Move::Leaving(_)));
-    let service = project.services.get(&placed.instance.service);
-    let keeps_container = is_rebalanced && service.is_some_and(is_only_replica);
+    let keeps_container = wanted == Wanted::Remove && may_have_only_copy(view, placed, why);
     draft.edit_and_order(placed, |next| {
         next.wanted = wanted;
         next.options.keeps_container = keeps_container;
         next.options.spares_content = spares_content;
     });
+}
+
+/// Whether an only replica without data in volumes leaves for the sake of its host. It may have files in its container, and no command
+/// for its project has asked for its end.
+fn may_have_only_copy(view: &PlanningView<'_>, placed: &Placed<'_>, why: &Cause<'_>) -> bool {
+    let Placed { host, instance, report, .. } = *placed;
+    let is_sent_away = matches!(why, Cause::MovesTo(_) | Cause::Leaves(_))
+        && (view.state.is_drained(host)
+            || matches!(instance.history.moved, Some(Move::Leaving(_))));
+    let service = view.project.services.get(&instance.service);
+    is_sent_away
+        && service.is_some_and(|service| is_only_replica(service) && !service.has_volumes())
+        && report.unwatched_volumes.is_empty()
+        && report.anonymous.values().all(|volume| volume.is_empty)
 }
 
 /// Forgets the containers whose removal is over, and returns them by name.

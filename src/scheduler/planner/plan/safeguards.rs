@@ -44,7 +44,7 @@ pub(super) fn update<'a>(
                 // A replica that has listened is not stopped if it restarts while there is no quorum.
                 guards.is_fenced =
                     !is_tied && !listens && needs_fence(view, host, service, instance);
-                let is_in_doubt = looks_like_job(view, service);
+                let is_in_doubt = !instance.spec.is_job && looks_like_job(view, service);
                 guards.has_listened |= is_in_doubt && listens;
                 guards.may_be_job = is_in_doubt && !guards.has_listened;
             }

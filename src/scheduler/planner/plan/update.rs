@@ -303,6 +303,10 @@ pub(super) fn keep_if_ended(copy: &Placed<'_>, draft: &mut Draft<'_>) -> bool {
         return false;
     }
     let Some(code) = copy.exit_code() else { return false };
+    // Its record would count as a success.
+    if code == 0 && copy.report.is_cut_short {
+        return false;
+    }
     let will_restart = match instance.spec.restart {
         Restart::Never => false,
         Restart::OnFailure => code != 0,

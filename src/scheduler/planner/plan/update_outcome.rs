@@ -94,9 +94,16 @@ pub(super) fn is_paused_for_data(view: &PlanningView<'_>, name: &str, service: &
     may_roll_back(service) && meets_changed_data(view, name, service)
 }
 
-/// Whether the old image of a service would get data that a new image has had: its own, or that of another user of its volumes.
+/// Whether the old image of a service would get data that a new image has had: its own, that of another user of its volumes,
+/// or that of its database.
 fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
-    if !has_new_image(service) || !service.may_own_data() {
+    if !has_new_image(service) {
+        return false;
+    }
+    if may_have_migrated(view, name, service) {
+        return true;
+    }
+    if !service.may_own_data() {
         return false;
     }
 
@@ -109,6 +116,26 @@ fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) ->
         };
         shares_data && has_new_image(other) && has_left_previous(view, other_name, other)
     })
+}
+
+/// Whether an application may have migrated its database at its start, and no old replica has run on the result.
+///
+/// A project with a migration of its own has said where that happens, and its old image has to work with the new schema. The same
+/// holds while an old replica still runs.
+fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
+    let services = &view.project.services;
+    let is_application = !service.placement.ports.is_empty() || !service.routes.is_empty();
+    let has_migration = services.iter().any(|(other, own)| own.has_pre_start || view.is_job(other));
+    let mut needed = service.depends_on.keys().filter_map(|other| services.get(other));
+    let runs_old = |copy: &Placed<'_>| {
+        copy.instance.rollout.predecessor.is_some()
+            || view.is_outdated(copy.instance) && copy.report.phase.is_alive()
+    };
+    is_application
+        && !has_migration
+        && needed.any(Service::may_own_data)
+        && has_left_previous(view, name, service)
+        && !view.copies(name).iter().any(runs_old)
 }
 
 fn has_new_image(service: &Service) -> bool {

@@ -90,6 +90,8 @@ pub(crate) enum PinReason<'a> {
     OwnData { container: &'a str, host: &'a str, why: &'a str },
     #[error("Docker Compose has run {service} on {host}")]
     TakenOver { service: &'a str, host: &'a str },
+    #[error("{service} has written to a path of {host}")]
+    WrittenPath { service: &'a str, host: &'a str },
     #[error("the data of {service} was restored on {host}")]
     Restored { service: &'a str, host: &'a str },
     #[error("volume {0} is created here")]
@@ -171,8 +173,6 @@ pub(crate) enum WhyHere<'a> {
     Peers(SpreadPeers),
     #[error("Docker Compose has run it here")]
     TakenOver,
-    #[error("it has written to a path of this host")]
-    HadData,
     #[error("each host runs one")]
     Global,
     #[error("the last run was here")]

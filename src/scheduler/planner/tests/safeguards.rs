@@ -325,13 +325,19 @@ fn an_only_replica_may_be_a_job_until_its_file_or_a_port_says_otherwise() {
 
 #[test]
 fn a_replica_returns_to_the_host_on_which_it_has_written_to_a_path() {
+    for with in [json!({}), json!({"sidecar": "shares its network"})] {
+        return_to_path(&with);
+    }
+}
+
+fn return_to_path(with: &Value) {
     let app = |excluded: &str| {
         let constraints = [json!({"attribute": "hostname", "is_equal": false, "value": excluded})];
-        let placement =
-            json!({"stays": "writes to /srv/pg", "stays_for": "named", "constraints": constraints});
-        json!({"app": {"placement": placement}})
+        let placement = json!({"stays": "writes to /srv/pg", "stays_for": "named", "constraints": constraints, "with": with});
+        json!({"app": {"placement": placement}, "sidecar": {}})
     };
-    let remove = Change::Remove { services: ["app".to_owned()].into(), volumes: false };
+    let remove =
+        Change::Remove { services: ["app", "sidecar"].map(str::to_owned).into(), volumes: false };
     let mut fleet = Fleet::new(3);
     fleet.up(&app("h1"));
     let own = fleet.hosts("app");
@@ -346,4 +352,45 @@ fn a_replica_returns_to_the_host_on_which_it_has_written_to_a_path() {
     fleet.change(&remove);
     fleet.up(&app(&own));
     assert!(!["", &own].contains(&fleet.hosts("app").as_str()), "the file has chosen another host");
+}
+
+#[test]
+fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
+    let (stateful, stateless) = (with_volume(), json!({"restart": "always"}));
+    for (what, db, has_pre_start, replicas, is_rolled_back) in [
+        ("it may have migrated", &stateful, false, 1, false),
+        ("no database", &stateless, false, 1, true),
+        ("a migration of its own", &stateful, true, 1, true),
+        ("an old replica runs", &stateful, false, 2, true),
+    ] {
+        let project = |version: u32| {
+            let placement = json!({"ports": [{"number": 80, "protocol": "tcp"}]});
+            let app = json!({"version": version, "image": {"id": format!("app:{version}")}, "replicas": replicas,
+                "placement": placement, "depends_on": {"db": {}}});
+            json!({"app": app, "db": db, "other": {"has_pre_start": has_pre_start}})
+        };
+        let mut fleet = Fleet::new(3);
+        fleet.state.hosts.values_mut().for_each(|host| host.knows_pre_start = true);
+        fleet.up(&project(1));
+        let first = instance(&fleet, APP).spec.template.clone();
+        fleet.submit(&Fleet::deployment(&project(2)));
+        fleet.step();
+        fleet.report_check(APP, &RolloutStatus::Failed("is unhealthy".into()));
+        fleet.settle();
+        assert_eq!(instance(&fleet, APP).spec.template == first, is_rolled_back, "{what}");
+    }
+}
+
+#[test]
+fn a_drain_keeps_the_container_of_an_only_replica() {
+    for replicas in [1, 2] {
+        let mut fleet = fleet(&json!({"restart": "always", "replicas": replicas}));
+        fleet.state.settings.entry("h1".to_owned()).or_default().is_drained = true;
+        let is_kept = (0..10).find_map(|_| {
+            fleet.step();
+            let leaving = fleet.state.assignments["p"].get("h1")?.instances.values().next()?;
+            (leaving.wanted == Wanted::Remove).then_some(leaving.options.keeps_container)
+        });
+        assert_eq!(is_kept, Some(replicas == 1));
+    }
 }

@@ -50,7 +50,9 @@ impl Trouble {
                 .filter(|code| *code != 0 && instance.history.has_run)
                 .map(Self::Exited),
             (Wanted::Run, Phase::Exited)
-                if report.exit_code != 0 || instance.spec.restart == Restart::Always =>
+                if report.exit_code != 0
+                    || report.is_cut_short
+                    || instance.spec.restart == Restart::Always =>
             {
                 Some(Self::Exited(report.exit_code))
             }

@@ -83,6 +83,10 @@ pub struct Report {
     /// Whether it has exited, and only a command starts it again, as after `docker stop`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stopped: bool,
+    /// Whether it [may be a job](Instance::may_be_job), and a reboot or the end of the Engine has ended it. Its exit code then says
+    /// nothing about its work.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut_short: bool,
     /// The [stamps](crate::volumes::STAMP_FILE) of its volumes with data, by their names, while it runs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub stamps: BTreeMap<String, u64>,
