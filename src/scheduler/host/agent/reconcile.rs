@@ -8,6 +8,7 @@ use std::time::Duration;
 use base::time;
 use client::Client;
 use fleet_types::reasons::{DataHold, Hold, Reason};
+use fleet_types::template::Template;
 use fleet_types::{Assignment, Instance, Phase, Report, RolloutStatus, Status, Wanted};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -26,7 +27,7 @@ use super::removed::{anonymous_names, removed_container, report_without_containe
 use super::rollout_check::{Observation, RolloutChecker};
 use super::steps::{Notes, Step, current, needs_pre_start, next_step, resumes, split_spares};
 use super::work::{Key, Work};
-use crate::runtime::{Container, Containers, Runtime, RuntimeError};
+use crate::runtime::{Container, Containers, Disks, Runtime, RuntimeError};
 use crate::standby::Gates;
 
 /// A singleton starts only if the lease has at least this time left.
@@ -540,11 +541,9 @@ impl<R: Runtime> Reconciler<R> {
         start_hold: Option<Hold>,
     ) -> Report {
         let shown = shown_container(instance, containers);
-        let report = shown.map(|container| container.report.clone());
-        let mut report = report.unwrap_or_else(|| report_without_container(instance, last));
+        let mut report = first_report(instance, shown, last);
         self.work.note_order(key, instance.order);
         report.is_crashing |= self.work.is_crashing(key);
-        report.is_cut_short = instance.may_be_job && shown.is_some_and(|it| it.was_interrupted);
         report.failed_hook = self.work.failed_hook(key);
         if instance.wanted == Wanted::Prepare || self.work.is_busy(key) || step.is_some() {
             self.templates.keep(&key.project, instance);
@@ -612,12 +611,19 @@ impl<R: Runtime> Reconciler<R> {
 
         if self.work.is_free(key) {
             let input = step_input(instance, containers, &report);
-            let disks = template.as_ref().map_or_default(|(_, template)| {
-                self.disk_gate.needed(template, current(instance, containers))
-            });
+            let disks = self.needed_disks(template.as_ref(), containers);
             self.work.start(key.clone(), step, StepInput { with: template, disks, ..input });
         }
         with_hold(report, self.work.hold(key))
+    }
+
+    fn needed_disks(
+        &self,
+        with: Option<&(Instance, Arc<Template>)>,
+        containers: &[&Container],
+    ) -> Disks {
+        let Some((instance, template)) = with else { return Disks::new() };
+        self.disk_gate.needed(template, current(instance, containers))
     }
 }
 
@@ -636,6 +642,13 @@ fn shown_container<'a>(instance: &Instance, containers: &[&'a Container]) -> Opt
     });
     let alive = containers.iter().copied().find(|container| container.report.phase.is_alive());
     started.or(alive).or(meant).or(containers.first().copied())
+}
+
+/// What the Engine says of an instance. `shown` is its [`shown_container`].
+fn first_report(instance: &Instance, shown: Option<&Container>, last: Option<&Report>) -> Report {
+    let Some(container) = shown else { return report_without_container(instance, last) };
+    let is_cut_short = instance.may_be_job && container.was_interrupted;
+    Report { is_cut_short, ..container.report.clone() }
 }
 
 /// Why a container must not be started now, although it may be created. `stray` is a running container that no assignment has.
