@@ -1,7 +1,6 @@
 //! Every route, as every kind of caller.
 
 use portolan::http::{RouteText, routes};
-use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -138,7 +137,7 @@ async fn a_local_user_without_docker_only_reads_about_hosts() {
 }
 
 #[tokio::test]
-async fn a_conversion_closes_the_port_for_local_users_and_encrypts_the_traffic() {
+async fn a_conversion_closes_the_port_for_local_users() {
     if is_consul() || !nix::unistd::geteuid().is_root() {
         return skip("local user", "it needs Portolan, and root to act as another user");
     }
@@ -154,7 +153,9 @@ async fn a_conversion_closes_the_port_for_local_users_and_encrypts_the_traffic()
 
     assert!(server.run(&["secure", "-yes"]).await.contains("portolan-clients"));
     assert_eq!(send(connect_as_nobody(&server).await.unwrap(), &read).await.0, 403);
-    assert_eq!(server.ask("GET", "/v1/internal/network-encryption", &Value::Null).await, true);
+    assert!(server.run(&["status", "-json"]).await.contains(r#""TrafficUndecided": true"#));
+    server.run(&["secure", "-traffic=false", "-yes"]).await;
+    assert!(server.run(&["status", "-json"]).await.contains(r#""TrafficUndecided": false"#));
 }
 
 async fn connect_as_nobody(member: &Member) -> Option<TcpStream> {

@@ -89,10 +89,11 @@ impl Secure {
         let wants_more = self.acl || self.local_users || self.traffic == Some(true);
         let is_needless = if wants_more { hosts.stage == "secure" } else { self.traffic.is_some() };
         let converts = hosts.stage != "secure" && !self.dry_run;
+        let encrypts = converts && self.traffic.is_none() && super::traffic::is_due(&api).await?;
         let mut code = if is_needless { DONE } else { self.secure(&api, hosts, console).await? };
         if let Some(to_on) = self.traffic.filter(|_| code == DONE) {
             code = super::traffic::run(&api, to_on, asking, console).await?;
-        } else if code == DONE && converts {
+        } else if code == DONE && encrypts {
             super::traffic::encrypt_by_default(&api, console).await?;
         }
         if code == DONE && self.local_users {

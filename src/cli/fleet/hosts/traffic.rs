@@ -104,12 +104,15 @@ pub async fn encrypt_traffic(api: &Api) -> Result<()> {
     }
 }
 
-/// Encrypts the traffic of a cluster that has just become secure, unless somebody has chosen. The conversion stands either way.
-pub(super) async fn encrypt_by_default(api: &Api, console: &mut Console<'_>) -> Result<()> {
-    if api.get_json("internal/network-encryption", &[("or-declined", "")]).await? {
-        return Ok(());
-    }
+/// Whether a conversion should encrypt. Ask before it, because each host leaves the networks for a moment to take a new lease.
+pub(super) async fn is_due(api: &Api) -> Result<bool> {
+    let is_settled: bool =
+        api.get_json("internal/network-encryption", &[("or-needless", "")]).await?;
+    Ok(!is_settled)
+}
 
+/// Encrypts the traffic of a cluster that has just become secure. The conversion stands even if that fails.
+pub(super) async fn encrypt_by_default(api: &Api, console: &mut Console<'_>) -> Result<()> {
     match encrypt_traffic(api).await {
         Ok(()) => console.print("The traffic between hosts is encrypted."),
         Err(error) => console.print_error(format_args!(

@@ -35,6 +35,15 @@ impl Directory {
         Ok(self.traffic_setting().get(ONLY).await?.is_some())
     }
 
+    /// Whether hosts take part in networks, and nobody has chosen whether they encrypt.
+    ///
+    /// # Errors
+    ///
+    /// If the store can't be reached.
+    pub async fn awaits_traffic_setting(&self) -> Result<bool> {
+        Ok(!self.has_traffic_setting().await? && !self.hosts().await?.is_empty())
+    }
+
     /// Gives a new cluster its setting. Without networks, there are no connections that need the stages in between.
     ///
     /// # Errors

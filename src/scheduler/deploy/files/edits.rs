@@ -101,8 +101,13 @@ impl Files<'_> {
                 }
                 Difference::Unedited => {}
                 // A former home host still has the data from before the move. From now on, a change of it is noticed.
-                Difference::Unrelated if has_standby => {}
-                Difference::Unrelated if self.is_on_host() && Path::new(&data.source).is_dir() => {}
+                Difference::Unrelated
+                    if has_standby || self.is_on_host() && Path::new(&data.source).is_dir() =>
+                {
+                    let text =
+                        format!("{name} is not sent, because {place} has content of its own");
+                    (self.notify)(Notice::Warning(&text));
+                }
                 Difference::Unrelated | Difference::BothChanged => {
                     harms.add(Harm::UnsentEdit, name, &place);
                 }

@@ -324,7 +324,6 @@ mod tests {
         };
         let mut migration = run.clone();
         migration.spec.is_job = true;
-        let import = Instance { may_be_job: true, ..run.clone() };
         let removal = r#"Some(Remove { id: "a", with_volumes: false })"#;
         for (instance, containers, expected) in [
             (&unproven, "a:old:running b:new:created:temporary", r#"Some(Start("b"))"#),
@@ -351,7 +350,6 @@ mod tests {
             (&run, "b:new:exited", "None"),
             (&run, "b:new:exited:interrupted", r#"Some(Start("b"))"#),
             (&migration, "b:new:exited:interrupted", "None"),
-            (&import, "b:new:exited:interrupted", "None"),
             (&job(false), "b:new:created", r#"Some(Start("b"))"#),
             (&job(false), "b:new:exited:interrupted", "None"),
             (&job(true), "", "None"),

@@ -120,12 +120,16 @@ fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) ->
 
 /// Whether an application may have migrated its database at its start, and no old replica has run on the result.
 ///
-/// A project with a migration of its own has said where that happens, and its old image has to work with the new schema. The same
+/// A service with a migration of its own has said where that happens, and its old image has to work with the new schema. The same
 /// holds while an old replica still runs.
 fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
     let services = &view.project.services;
-    let is_application = !service.placement.ports.is_empty() || !service.routes.is_empty();
-    let has_migration = services.iter().any(|(other, own)| own.has_pre_start || view.is_job(other));
+    // A worker has no port, and nothing depends on it. It is not the one that migrates.
+    let is_application = !service.placement.ports.is_empty()
+        || !service.routes.is_empty()
+        || services.values().any(|other| other.depends_on.contains_key(name));
+    let has_migration =
+        service.has_pre_start || service.depends_on.keys().any(|other| view.is_job(other));
     let mut needed = service.depends_on.keys().filter_map(|other| services.get(other));
     let runs_old = |copy: &Placed<'_>| {
         copy.instance.rollout.predecessor.is_some()
@@ -133,6 +137,7 @@ fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> 
     };
     is_application
         && !has_migration
+        && !view.is_job(name)
         && needed.any(Service::may_own_data)
         && has_left_previous(view, name, service)
         && !view.copies(name).iter().any(runs_old)

@@ -366,8 +366,8 @@ fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
         let project = |version: u32| {
             let placement = json!({"ports": [{"number": 80, "protocol": "tcp"}]});
             let app = json!({"version": version, "image": {"id": format!("app:{version}")}, "replicas": replicas,
-                "placement": placement, "depends_on": {"db": {}}});
-            json!({"app": app, "db": db, "other": {"has_pre_start": has_pre_start}})
+                "placement": placement, "depends_on": {"db": {}}, "has_pre_start": has_pre_start});
+            json!({"app": app, "db": db})
         };
         let mut fleet = Fleet::new(3);
         fleet.state.hosts.values_mut().for_each(|host| host.knows_pre_start = true);

@@ -10,10 +10,13 @@ use crate::call::{Call, Outcome};
 use crate::error::Failure;
 
 /// `GET /v1/internal/network-encryption`. With `?or-declined`, the answer is also true if an administrator has declined it.
+/// `?or-needless` adds a cluster whose hosts have no networks.
 pub(crate) async fn is_encrypted(call: Call) -> Outcome {
     let networks = &call.backends.networks;
     let answer = if call.params.has("or-declined") {
         networks.has_traffic_setting().await
+    } else if call.params.has("or-needless") {
+        networks.awaits_traffic_setting().await.map(|awaits| !awaits)
     } else {
         networks.is_encrypted().await
     };
