@@ -1,4 +1,4 @@
-//! Notes on the disk who has ended a run, for the next agent.
+//! Notes on the disk who has stopped a container, for the next agent.
 //!
 //! If the agent stops a container without an order, as for lack of a lease, that is `docker stop` to the Engine. The next agent would
 //! leave it stopped. And if a user stops a singleton, the next agent would take that for a crash, and start it again.

@@ -205,7 +205,7 @@ impl Cache {
         }
     }
 
-    /// Only the report of a singleton depends on who has ended it.
+    /// Only the report of a singleton depends on who has stopped it.
     fn note_signal(&mut self, id: String, signal: Option<&String>) {
         if let Some(signal) = signal
             && let Some(target) = self.containers.get(&id).filter(|it| it.container.is_singleton)
