@@ -20,6 +20,9 @@ use super::{NodeError, identity};
 
 /// The pause before a setting is stored again, after the store has not answered.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const ENCRYPTION_ROUND: Duration = Duration::from_mins(5);
+/// Each attempt lowers the MTU of containers for a while.
+const ENCRYPTION_PAUSE: Duration = Duration::from_hours(24);
 const PROBLEM_ROUND: Duration = Duration::from_secs(2);
 
 /// Reads the files of this node's identity.
@@ -70,6 +73,28 @@ pub(super) async fn begin_traffic(networks: Directory, is_encrypted: bool) {
     while let Err(error) = networks.begin_traffic(is_encrypted).await {
         tracing::debug!(%error, "cannot store whether the traffic is encrypted; trying again");
         tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Lets the leader encrypt the traffic of a secure cluster in which nobody has chosen, as after an upgrade by package. Never returns.
+pub(super) async fn encrypt_by_default(networks: Directory, may_begin: impl Fn() -> bool) {
+    let mut was_due = false;
+    loop {
+        tokio::time::sleep(ENCRYPTION_ROUND).await;
+        let is_due = may_begin() && networks.awaits_traffic_setting().await.unwrap_or(false);
+        // A command that is switching has a whole round for that.
+        if !std::mem::replace(&mut was_due, is_due) || !is_due {
+            continue;
+        }
+
+        if networks.try_encryption().await.unwrap_or(false) {
+            tracing::info!("the traffic between hosts is now encrypted");
+        } else {
+            tracing::warn!(
+                "cannot encrypt the traffic between hosts; \"portolan secure --traffic\" says why"
+            );
+            tokio::time::sleep(ENCRYPTION_PAUSE).await;
+        }
     }
 }
 

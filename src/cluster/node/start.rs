@@ -241,12 +241,24 @@ impl Node {
     }
 }
 
-/// Lets a server store what the option `secure.traffic` says.
+/// Lets a server store what the option `secure.traffic` says, or else turn the encryption on.
 fn choose_traffic(local: &LocalNode, core: &Core) {
-    if let Some(is_encrypted) = local.config.secure.traffic.filter(|_| local.config.server) {
+    let Role::Server(replica) = &core.role else { return };
+    if let Some(is_encrypted) = local.config.secure.traffic {
         core.tasks
             .spawn_until_shutdown(super::secure::begin_traffic(directory(core), is_encrypted));
     }
+    if local.config.secure.traffic == Some(false) {
+        return;
+    }
+
+    let (replica, identity) = (replica.clone(), local.identity.clone());
+    let may_begin = move || {
+        replica.conditions_if_leader().is_some()
+            && identity.stage() == access::Stage::Secure
+            && overlay::kernel::has_wireguard()
+    };
+    core.tasks.spawn_until_shutdown(super::secure::encrypt_by_default(directory(core), may_begin));
 }
 
 /// Registers the host's containers from now on if the configuration asks for it, and answers their

@@ -4,13 +4,22 @@
 //! previous setting. When encryption is being turned off, connections wait during that test. Encryption can't be turned off while a
 //! host needs WireGuard to reach the others. Restoring a snapshot doesn't change the setting of a running cluster.
 
+use std::time::Duration;
+
 use base::model::Feature;
+use base::time;
 pub use netspec::TrafficSwitch;
+use tokio::time::sleep;
 
 use super::problems::{Reports, explain};
 use super::records::{Access, Report, Setting, Stage};
 use crate::directory::{Directory, Result, refused};
 use crate::records::ONLY;
+
+/// How long all hosts may take for a switch that no command has asked for.
+const SWITCH_MAX: Duration = Duration::from_mins(2);
+/// The time between two stages, in which the packets of the earlier one arrive.
+const STAGE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Directory {
     /// Whether hosts send and accept only encrypted packets.
@@ -26,13 +35,14 @@ impl Directory {
             .is_some_and(|stored| stored.value.stage == Stage::On))
     }
 
-    /// Whether the encryption was ever turned on or declined.
+    /// Whether the encryption is on or was declined. A switch that has stopped half way is neither.
     ///
     /// # Errors
     ///
     /// If the store can't be reached.
     pub async fn has_traffic_setting(&self) -> Result<bool> {
-        Ok(self.traffic_setting().get(ONLY).await?.is_some())
+        let stored = self.traffic_setting().get(ONLY).await?;
+        Ok(stored.is_some_and(|stored| matches!(stored.value.stage, Stage::Off | Stage::On)))
     }
 
     /// Whether hosts take part in networks, and nobody has chosen whether they encrypt.
@@ -72,6 +82,19 @@ impl Directory {
         Ok(())
     }
 
+    /// Turns the encryption on, and returns whether that has worked. If the hosts can't begin with it, they return to plain packets.
+    ///
+    /// # Errors
+    ///
+    /// If a server is too old, or if the store can't be reached.
+    pub async fn try_encryption(&self) -> Result<bool> {
+        let last = attempt(|to_on| self.switch_traffic(to_on)).await?;
+        if last.is_done && !last.is_encrypted {
+            self.forget_traffic_setting().await?;
+        }
+        Ok(last.is_done && last.is_encrypted)
+    }
+
     /// Goes one stage towards on or off, if all hosts are ready. Call it until it is done, with pauses in which
     /// hosts without a lease can take one.
     ///
@@ -108,6 +131,25 @@ impl Directory {
     }
 }
 
+/// Returns the last step of the way up, or of the way back.
+async fn attempt<F: Future<Output = Result<TrafficSwitch>>>(
+    step: impl Fn(bool) -> F,
+) -> Result<TrafficSwitch> {
+    let mut to_on = true;
+    let mut until = time::now() + SWITCH_MAX;
+    loop {
+        let switch = step(to_on).await?;
+        let has_failed = !switch.problems.is_empty() || time::now() > until;
+        if switch.is_done || has_failed && (switch.is_encrypted || !to_on) {
+            return Ok(switch);
+        }
+        if has_failed {
+            (to_on, until) = (false, time::now() + SWITCH_MAX);
+        }
+        sleep(STAGE_PAUSE).await;
+    }
+}
+
 /// Returns the stage that follows `stage`, which is the same one while hosts are not ready.
 fn plan(stage: Stage, to_on: bool, reports: &Reports) -> (Stage, TrafficSwitch) {
     let is_ready = |report: &Report| match stage {
@@ -139,6 +181,26 @@ mod tests {
 
     use super::Stage::{Accepting, Off, On, Sending};
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_ends_encrypted_or_where_it_began() {
+        for (other, expected) in [
+            (json!({"heard": 1}), On),
+            (json!({"heard": 0}), Off),
+            (json!({"heard": 1, "failure": "no_wireguard"}), Off),
+        ] {
+            let stage = std::cell::Cell::new(Off);
+            let last = attempt(|to_on| {
+                let mut reports = json!({"a": {"stage": stage.get(), "heard": 1}, "b": other});
+                reports["b"]["stage"] = json!(stage.get());
+                let (next, switch) =
+                    plan(stage.get(), to_on, &serde_json::from_value(reports).unwrap());
+                stage.set(next);
+                std::future::ready(Ok(switch))
+            });
+            assert_eq!((last.await.unwrap().is_done, stage.get()), (true, expected), "{other}");
+        }
+    }
 
     #[test]
     fn the_next_stage_waits_until_every_host_can_work_with_it() {
