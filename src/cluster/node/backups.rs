@@ -10,6 +10,7 @@ use base::lifecycle::Tasks;
 use client::Rejection;
 use controller::Admin;
 use controller::backups::{Backups, ThisServer};
+use host::Boot;
 use host::volumes::Gate;
 use overlay::{Overlay, Standing};
 use server::replica::Replica;
@@ -91,16 +92,18 @@ pub(super) fn start(
 /// After a boot, the Engine starts containers by itself. On a host whose services may have been restored elsewhere
 /// meanwhile, they wait until a server has said whether the host is still a member.
 pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, tasks: &Tasks) {
+    let boot = super::boot::read(&local.data_dir);
+    let gate = Gate::in_folder(&local.data_dir);
     if !host::volumes::Backups::were_made(&local.data_dir) {
+        tasks.spawn_until_shutdown(async move { pass_gate(&gate, &boot).await });
         return;
     }
+
     let identity = local.identity.clone();
     let overlay = overlay.cloned();
     let standing_of = overlay.clone();
     let set_standing =
         move |standing| standing_of.iter().for_each(|overlay| overlay.set_standing(standing));
-    let boot = super::boot::read(&local.data_dir);
-    let gate = Gate::in_folder(&local.data_dir);
     let began = base::time::now();
     set_standing(Standing::Asking);
     tasks.spawn_until_shutdown(async move {
@@ -123,18 +126,17 @@ pub(super) fn hold_containers(local: &LocalNode, overlay: Option<&Overlay>, task
             return set_standing(Standing::Removed);
         }
         set_standing(Standing::Member);
-        let was_closed = gate.open().inspect_err(
-            |error| tracing::warn!(%error, "containers outside networks may not start"),
-        );
-        if was_closed.unwrap_or(false) {
-            while !docker::engine_runs() || Box::pin(gate.start_waiting()).await.is_err() {
-                sleep(PAUSE).await;
-            }
-        }
+        pass_gate(&gate, &boot).await;
         if refuses && let Some(overlay) = overlay {
             super::boot::start_unguarded(&overlay, &boot).await;
         }
     });
+}
+
+async fn pass_gate(gate: &Gate, boot: &Boot) {
+    if gate.is_closed() {
+        super::boot::open_gate(gate, &|container| boot.guards(container)).await;
+    }
 }
 
 fn is_removed(identity: &Identity) -> bool {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use access::Identity;
 use base::lifecycle::Tasks;
+use bollard::models::ContainerInspectResponse;
 use host::Boot;
+use host::volumes::Gate;
 use overlay::Overlay;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -39,8 +41,8 @@ pub(super) fn start_containers(local: &LocalNode, overlay: &Overlay, tasks: &Tas
         Boot::pass();
         tokio::join!(
             start_unguarded(&overlay, &boot),
-            start_without_servers(&overlay, boot.clone(), &identity),
-            follow_engine(&overlay, data_dir),
+            start_without_servers(&overlay, boot.clone(), &identity, &data_dir),
+            follow_engine(&overlay, data_dir.clone()),
         );
     });
 }
@@ -49,12 +51,28 @@ pub(super) async fn start_unguarded(overlay: &Overlay, boot: &Boot) {
     Box::pin(docker::restart_refused(overlay, &|container| boot.guards(container))).await;
 }
 
+/// Lets the containers outside of networks start, once the Engine has answered.
+pub(super) async fn open_gate(
+    gate: &Gate,
+    is_left: &(dyn Fn(&ContainerInspectResponse) -> bool + Sync),
+) {
+    // systemd starts a stopped Engine as soon as somebody connects to its socket.
+    while !docker::engine_runs() || Box::pin(gate.open(is_left)).await.is_err() {
+        sleep(RETURN_PAUSE).await;
+    }
+}
+
 async fn await_engine(overlay: &Overlay) {
     Box::pin(docker::await_engine(overlay)).await;
     overlay.set_booting(false);
 }
 
-async fn start_without_servers(overlay: &Overlay, boot: Boot, identity: &Identity) {
+async fn start_without_servers(
+    overlay: &Overlay,
+    boot: Boot,
+    identity: &Identity,
+    data_dir: &Path,
+) {
     sleep(SERVERS_WAIT).await;
     let is_alone = || identity.report().is_some_and(|report| !report.is_confirmed);
     if boot.has_data() && is_alone() {
@@ -62,6 +80,11 @@ async fn start_without_servers(overlay: &Overlay, boot: Boot, identity: &Identit
         // A start may be tried for minutes. Once a server has answered, the reconciler decides.
         let Ok(rest) = spawn_blocking(move || boot.without_servers()).await else { return };
         let is_left = |container: &_| rest.guards(container) || !is_alone();
+        let gate = Gate::in_folder(data_dir);
+        // The gate of a host that makes backups stays closed.
+        if !gate.is_closed() {
+            open_gate(&gate, &is_left).await;
+        }
         Box::pin(docker::restart_refused(overlay, &is_left)).await;
     }
 }
@@ -81,11 +104,17 @@ async fn follow_engine(overlay: &Overlay, data_dir: PathBuf) {
         if docker::engine_runs() {
             has_run = true;
         } else if has_run {
+            let gate = Gate::in_folder(&data_dir);
+            let was_open = !gate.is_closed();
+            gate.close();
             overlay.set_booting(true);
             while !docker::engine_runs() {
                 sleep(RETURN_PAUSE).await;
             }
             await_engine(overlay).await;
+            if was_open {
+                open_gate(&gate, &|container| boot.guards(container)).await;
+            }
             tokio::select! {
                 () = start_unguarded(overlay, &boot) => {}
                 () = until_engine_stops() => {}

@@ -2,7 +2,8 @@
 //!
 //! The Engine starts containers with a restart policy before it answers any request. Only the driver of their networks can refuse
 //! that, and it isn't told which container it connects. So on a host with guarded containers, the driver refuses all until the
-//! Engine answers. The others are then started at once, and the reconciler starts the guarded ones.
+//! Engine answers. The others are then started at once, and the reconciler starts the guarded ones. Containers outside
+//! of these networks wait at the [`Gate`] instead.
 
 use std::path::Path;
 use std::{fs, io};
@@ -10,6 +11,7 @@ use std::{fs, io};
 use base::atomic_file::AtomicFile;
 use bollard::models::ContainerInspectResponse;
 use fleet_types::labels;
+use host_data::volumes::Gate;
 
 use super::disks;
 use super::observe::label;
@@ -25,7 +27,12 @@ pub(super) fn read_guarded(files: &Path) -> Guarded {
     stored.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
-pub(super) fn write_guarded(files: &Path, guarded: &Guarded) -> io::Result<()> {
+pub(super) fn guard(files: &Path, guarded: &Guarded) -> io::Result<()> {
+    write_guarded(files, guarded)?;
+    if *guarded == Guarded::default() { Ok(()) } else { Gate::of(files).arm() }
+}
+
+fn write_guarded(files: &Path, guarded: &Guarded) -> io::Result<()> {
     fs::create_dir_all(files)?;
     AtomicFile::new(&files.join(GUARDED_FILE)).write(serde_json::to_vec(guarded)?)
 }

@@ -8,6 +8,7 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 use fleet_types::{Exit, Health, Phase, Report, labels};
+use host_data::volumes::Gate;
 use serde::{Deserialize, Serialize};
 
 use super::replaced::MountedOriginal;
@@ -110,7 +111,7 @@ pub(super) struct Observed {
     killed_at: Option<u64>,
     /// How often the Engine has restarted it since the last order to start.
     restart_count: u32,
-    /// Whether the Engine has given up its restart policy, because the driver of a network has refused it.
+    /// Whether the Engine has given up its restart policy, because the driver of a network or the [`Gate`] has refused it.
     is_refused: bool,
     /// Whether the Engine has failed to start it.
     pub(super) has_error: bool,
@@ -230,7 +231,10 @@ impl Observed {
             restart_count: found.restart_count.and_then(|count| count.try_into().ok()).unwrap_or(0),
             is_refused: policy.is_some_and(|policy| {
                 !matches!(policy, RestartPolicyNameEnum::NO | RestartPolicyNameEnum::EMPTY)
-            }) && state.error.as_deref().is_some_and(overlay::is_refusal),
+            }) && state
+                .error
+                .as_deref()
+                .is_some_and(|error| overlay::is_refusal(error) || Gate::is_refusal(error)),
             has_error: state.error.is_some_and(|error| !error.is_empty()),
             stop_signal: found
                 .config

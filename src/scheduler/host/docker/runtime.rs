@@ -354,8 +354,7 @@ impl Runtime for Docker {
 
     async fn remember_guarded(&self, guarded: Guarded) -> Result {
         let root = self.options.files.root().to_owned();
-        self.on_disk("note the guarded containers", move || boot::write_guarded(&root, &guarded))
-            .await
+        self.on_disk("note the guarded containers", move || boot::guard(&root, &guarded)).await
     }
 
     fn has_restored_volumes(&self, project: &str, service: &str, number: u32) -> bool {

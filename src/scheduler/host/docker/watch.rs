@@ -474,9 +474,9 @@ impl Docker {
         observed.container.was_interrupted = lacks_secrets
             || was_fenced
             || self.was_stopped_by_gate(&found, &observed)
-            || observed.was_interrupted(before.as_ref(), outage);
+            || observed.was_interrupted(before.as_ref(), outage.filter(|_| signalled.is_none()));
         observed.settle_stop(before.as_ref(), signs);
-        self.note_stop_by_hand(&observed, before.as_ref());
+        self.note_stop_by_hand(engine, &observed, before.as_ref());
         self.note_run(&mut cache.roles, &observed.container);
         cache.contents.note(engine, &found, &observed);
         cache.containers.insert(id, observed);

@@ -1,12 +1,11 @@
-//! Keeps containers outside the cluster's networks from starting on a host that was removed.
+//! Keeps the Engine from starting containers outside the cluster's networks after a boot.
 //!
-//! After a boot, the Engine starts containers by itself. The network driver can refuse those in networks. The others that have
-//! data mount a link, and can't start while it leads nowhere. It leads to a folder on the disk until the host makes its first
-//! backup. From then on it leads to one in memory, which the agent creates after each boot unless the host was removed.
+//! The network driver can refuse the containers in networks. The others mount a link, and can't start while it leads nowhere. It
+//! leads to a folder on the disk until the host has a guarded container, or makes its first backup. From then on it leads to one in
+//! memory, which the agent creates after each boot, once the Engine has made its own attempts.
 //!
-//! The link is mounted at `/dev/.portolan-member`, so these containers need the agent after a boot. They wait until a
-//! server has answered. A removed host deletes the containers of the projects that it has backed up. If it joins again, its volumes become old
-//! data.
+//! A host that makes backups also waits until a server has answered. If it was removed, it deletes the containers of the projects
+//! that it has backed up. If it joins again, its volumes become old data.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -15,8 +14,8 @@ use std::{fs, io};
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::models::{
-    ContainerCreateBody, ContainerCreateResponse, HostConfig, Mount, MountType,
-    RestartPolicyNameEnum as Policy,
+    ContainerCreateBody, ContainerCreateResponse, ContainerInspectResponse, HostConfig, Mount,
+    MountType, RestartPolicyNameEnum as Policy,
 };
 use bollard::query_parameters::CreateContainerOptions;
 use engines::volumes::Result;
@@ -25,6 +24,7 @@ use super::super::shelf::Shelf;
 use super::containers::Container;
 use crate::files::remove_all;
 
+const LINK: &str = "membership";
 const IN_MEMORY: &str = "/run/portolan/member";
 /// `/dev` is in memory, so this mount leaves no trace in the container's layer.
 const IN_CONTAINER: &str = "/dev/.portolan-member";
@@ -41,7 +41,7 @@ impl Gate {
 
     /// The gate of the agent with this data folder.
     pub fn in_folder(data_dir: &Path) -> Self {
-        let link = data_dir.join("membership");
+        let link = data_dir.join(LINK);
         Self(std::path::absolute(&link).unwrap_or(link))
     }
 
@@ -57,9 +57,21 @@ impl Gate {
         fs::File::open(self.0.with_file_name(""))?.sync_all()
     }
 
-    /// From now on, the gate is closed after each boot.
-    pub(super) fn arm(&self) -> io::Result<()> {
-        self.point_at(Path::new(IN_MEMORY))
+    /// From now on, the gate is closed after each boot. A closed gate stays closed.
+    ///
+    /// # Errors
+    ///
+    /// If the link can't be written.
+    pub fn arm(&self) -> io::Result<()> {
+        if self.is_closed() { Ok(()) } else { self.point_at(Path::new(IN_MEMORY)) }
+    }
+
+    /// Closes an armed gate, as a boot does.
+    pub fn close(&self) {
+        drop(fs::read_link(&self.0).and_then(|folder| match folder.to_str() {
+            Some(IN_MEMORY) => fs::remove_dir(folder),
+            _ => Ok(()),
+        }));
     }
 
     /// Whether the host has booted, and the gate has not been opened since.
@@ -67,28 +79,30 @@ impl Gate {
         self.0.is_symlink() && !self.0.exists()
     }
 
-    /// Opens the gate. Returns whether it was closed.
+    /// Opens the gate, and starts the containers that it has refused, except for those that are left to somebody else.
     ///
     /// # Errors
     ///
-    /// If its folder can't be created.
-    pub fn open(&self) -> io::Result<bool> {
-        if self.is_closed() { self.arm().map(|()| true) } else { Ok(false) }
-    }
-
-    /// Starts the containers that the Engine has tried to start while the gate was closed.
-    ///
-    /// # Errors
-    ///
-    /// If the Engine doesn't answer.
-    pub async fn start_waiting(&self) -> Result {
+    /// If the Engine doesn't answer, or the folder can't be created.
+    pub async fn open(
+        &self,
+        is_left: &(dyn Fn(&ContainerInspectResponse) -> bool + Sync),
+    ) -> Result {
         let engine = Shelf::connect()?.engine;
-        for container in Container::all(&engine).await? {
+        // The Engine answers only after its own attempts to start containers.
+        let containers = Container::all(&engine).await?;
+        if self.is_closed() {
+            self.point_at(Path::new(IN_MEMORY))?;
+        }
+
+        for container in containers {
             if container.is_alive() || container.service().is_none() {
                 continue;
             }
-            let state = engine.inspect_container(container.id(), None).await?.state;
-            if state.and_then(|state| state.error).is_some_and(|error| self.is_named_in(&error))
+            let found = engine.inspect_container(container.id(), None).await?;
+            let error = found.state.as_ref().and_then(|state| state.error.as_deref());
+            if error.is_some_and(Self::is_refusal)
+                && !is_left(&found)
                 && let Err(error) = engine.start_container(container.id(), None).await
             {
                 tracing::warn!(container = container.name(), %error, "cannot start a container");
@@ -97,8 +111,9 @@ impl Gate {
         Ok(())
     }
 
-    fn is_named_in(&self, error: &str) -> bool {
-        error.contains(&*self.0.to_string_lossy())
+    /// Whether an error of the Engine is about the link.
+    pub fn is_refusal(error: &str) -> bool {
+        error.split(['"', '\'', ':', ' ']).any(|word| Path::new(word).ends_with(LINK))
     }
 
     /// Creates a container, with the gate if it needs one.
@@ -125,7 +140,7 @@ impl Gate {
             });
             match engine.create_container(Some(options.clone()), gated).await {
                 // The Engine may not see the folder of an agent that runs in a container.
-                Err(error) if self.is_named_in(&error.to_string()) => {}
+                Err(error) if Self::is_refusal(&error.to_string()) && !self.is_closed() => {}
                 created => return created,
             }
         }
@@ -138,8 +153,46 @@ fn needs_gate(host: &HostConfig) -> bool {
     let short = host.binds.iter().flatten().filter_map(|bind| bind.split(':').nth(1));
     let long = host.mounts.iter().flatten().filter_map(|mount| mount.target.as_deref());
     let targets: Vec<_> = short.chain(long).map(Path::new).collect();
-    matches!(host.network_mode.as_deref(), Some("host" | "none" | "bridge"))
+    let mode = host.network_mode.as_deref();
+    // Without a mount, a container in the host's network has no data, and no other host runs it.
+    (matches!(mode, Some("none" | "bridge")) || mode == Some("host") && !targets.is_empty())
         && matches!(policy, Some(Policy::ALWAYS | Policy::UNLESS_STOPPED | Policy::ON_FAILURE))
-        && !targets.is_empty()
         && !targets.contains(&Path::new("/dev"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_container_gets_the_gate_if_the_engine_would_start_it_unchecked() {
+        for (mode, policy, binds, expected) in [
+            ("host", "always", json!(["data:/data"]), true),
+            ("host", "always", json!([]), false),
+            ("bridge", "unless-stopped", json!([]), true),
+            ("none", "no", json!(["data:/data"]), false),
+            ("shop_default", "always", json!(["data:/data"]), false),
+        ] {
+            let host =
+                json!({"NetworkMode": mode, "RestartPolicy": {"Name": policy}, "Binds": binds});
+            assert_eq!(
+                needs_gate(&serde_json::from_value(host.clone()).unwrap()),
+                expected,
+                "{host}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_an_error_about_the_link_is_a_refusal() {
+        for (error, expected) in [
+            ("bind source path does not exist: /var/lib/portolan/membership", true),
+            ("error mounting \"/var/lib/portolan/membership\" to rootfs", true),
+            ("bind source path does not exist: /srv/membership/photos", false),
+        ] {
+            assert_eq!(Gate::is_refusal(error), expected, "{error}");
+        }
+    }
 }
