@@ -94,6 +94,7 @@ async fn turning_tokens_on_names_the_callers_and_keeps_dns_and_hosts_working() {
     for member in [&server, &agent] {
         assert_eq!(member.admin(&["status"]).await.0, 0, "{}", member.admin(&["status"]).await.1);
     }
+    assert_a_backup_lacks_no_tokens_unasked(&server, &agent).await;
     let refused = agent.send(&app.secret, "PUT", "/v1/kv/other", "").await.text();
     let lacks = format!(
         "token with AccessorID '{}' lacks permission 'key:write' on \"other\"",
@@ -129,6 +130,14 @@ async fn assert_no_default_leads_to_a_secret(server: &Member) {
         assert_eq!(server.send("", "GET", "/v1/snapshot", "").await.status, 403);
     }
     assert!(server.send(&root.secret, "GET", "/v1/query", "").await.text().contains(&root.secret));
+}
+
+async fn assert_a_backup_lacks_no_tokens_unasked(server: &Member, agent: &Member) {
+    let job = server.token("backup", r#"acl = "write""#).await.secret;
+    for (member, query, status) in [(server, "", 200), (agent, "", 400), (agent, "?partial", 200)] {
+        let answer = member.send(&job, "GET", &format!("/v1/snapshot{query}"), "").await;
+        assert_eq!(answer.status, status, "{query}");
+    }
 }
 
 async fn assert_a_restore_keeps_tokens_on(server: &Member) {

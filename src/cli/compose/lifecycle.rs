@@ -75,6 +75,12 @@ pub(super) struct Scale {
     counts: Vec<(String, u32)>,
 }
 
+/// Docker Compose mounts the file of a secret, so a restart reads it again. Here it would keep the old one.
+async fn check_secret_files(invocation: &Invocation, services: &BTreeSet<String>) -> Result<()> {
+    let Ok((_, Some(files))) = invocation.load_unless_named() else { return Ok(()) };
+    deploy::check_secret_files(&invocation.fleet()?, &files, services).await
+}
+
 impl Start {
     pub(super) async fn run(
         self,
@@ -85,8 +91,9 @@ impl Start {
             request.expectation.needs_health = self.wait;
             request.expectation.wait_seconds = wait_seconds(self.wait_timeout);
         };
-        send(invocation, Change::Start(self.services.iter().cloned().collect()), adjust, console)
-            .await
+        let services = self.services.iter().cloned().collect();
+        check_secret_files(invocation, &services).await?;
+        send(invocation, Change::Start(services), adjust, console).await
     }
 }
 
@@ -109,6 +116,7 @@ impl Restart {
         console: &mut Console<'_>,
     ) -> Result<u8> {
         let services: BTreeSet<_> = self.services.into_iter().collect();
+        check_secret_files(invocation, &services).await?;
         if self.no_deps && !services.is_empty() {
             let (project, fleet) = (&invocation.project_name()?, &invocation.fleet()?);
             let stored = fleet.deployed(project).await?.project;

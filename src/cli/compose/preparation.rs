@@ -66,10 +66,15 @@ impl Preparation {
     }
 }
 
-/// Fails if the project is only named after its folder, and that name belongs to another application.
+/// Fails if the project's name belongs to another application, or to another installation.
 async fn check_ownership(invocation: &Invocation) -> Result<()> {
     // Without files, the command itself says what is missing.
     let options = invocation.options(&[])?;
+    if !invocation.is_only_named()
+        && let Ok(name) = invocation.project_name()
+    {
+        deploy::check_installation(&invocation.fleet()?, &name).await?;
+    }
     if !compose::is_named_after_folder(&options).unwrap_or(false) {
         return Ok(());
     }

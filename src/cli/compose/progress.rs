@@ -58,6 +58,14 @@ pub(super) async fn carry_out_in_style(
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     // The new version works although the hook of the old one has failed, and a second `up` would do nothing.
     let needs_hooks = !matches!(request.change, Change::Up(_) | Change::Rollback(_));
+    let deletes_volumes = matches!(request.change, Change::Down { volumes: true, .. });
+    let retreat = deletes_volumes.then(|| {
+        ChangeRequest::new(
+            &request.project,
+            Change::Down { volumes: false, only: None },
+            request.manner.clone(),
+        )
+    });
     let Some((sent, report)) = request.send_with_report(fleet).await? else { return Ok(None) };
     print_notices(&report, invocation, style, console);
 
@@ -73,6 +81,10 @@ pub(super) async fn carry_out_in_style(
         _ = terminate.recv() => None,
     };
     let Some(finished) = finished else {
+        // As with Docker Compose, Ctrl-C spares the volumes that are still there.
+        if let Some(retreat) = retreat {
+            retreat.send(fleet).await?;
+        }
         return invocation
             .remark(GOES_ON, console)
             .map(|()| Some(Ending::without_view(INTERRUPTED)));

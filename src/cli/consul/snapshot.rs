@@ -129,9 +129,10 @@ impl Save {
             return console
                 .fail(format_args!("Error saving snapshot: {file} is not a regular file"));
         }
+        let query: &[_] = if self.partial { &[("partial", "")] } else { &[] };
         let ask = async || {
             let answer =
-                self.target.open()?.open(reqwest::Method::GET, "snapshot", &[], Vec::new()).await;
+                self.target.open()?.open(reqwest::Method::GET, "snapshot", query, Vec::new()).await;
             answer.context("Error saving snapshot")
         };
         let had_socket = self.target.finds_admin_socket()?;

@@ -11,11 +11,13 @@ use fleet_types::deployed_secrets::{
 };
 use fleet_types::harms::{Harm, Harms};
 use fleet_types::ingress::{Route, Tls, lost_protections};
+use fleet_types::origin::Origin;
 use fleet_types::secrets::Secrets;
-use fleet_types::template::{Content, Delivery, DeliveryKind, Entry, Template};
+use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::{Placeholders, Project, Service};
 use record::Record as _;
 
+use super::credentials::{are_lost_by_upload, are_older};
 use super::mounts::written_sources;
 use super::variables::add_lost_variables;
 
@@ -25,8 +27,6 @@ const DATABASES: &str = "cassandra clickhouse cockroach couchdb elasticsearch et
     rabbitmq redis scylla spilo timescaledb valkey zookeeper";
 /// The name that confirms [`Harm::SharedData`].
 const SHARED_DATA: &str = "shared-data";
-/// How a certificate or a key in PEM begins.
-const PEM_START: &str = "-----BEGIN ";
 
 /// A project before and after one command.
 pub struct Comparison<'a, 'b> {
@@ -36,6 +36,8 @@ pub struct Comparison<'a, 'b> {
     pub before: &'b Project,
     /// What the cluster remembers of the services that have left the project, as with `down`.
     pub removed: &'b BTreeMap<String, Service>,
+    /// Where the files of its last `up` have come from.
+    pub origin: Option<&'b Origin>,
     /// The project after it.
     pub after: &'b Project,
     /// The stored secrets of the project.
@@ -107,12 +109,37 @@ impl Comparison<'_, '_> {
             if new.one_off_of.is_some() {
                 continue;
             }
+            self.add_replaced_files(deployment, name, [old, new], harms);
             for secret in lost_secrets(old, new, self.blob) {
                 harms.add(Harm::LostSecret, &secret, name);
             }
             if let Some(unset) = deployment.unset.get(name) {
                 let templates = [&self.template(old), &self.template(new)];
                 add_lost_variables((name, old), templates, unset, harms);
+            }
+        }
+    }
+
+    /// A clone has the certificates and the files with secrets for development, or none.
+    fn add_replaced_files(
+        &self,
+        deployment: &Deployment,
+        name: &str,
+        services: [&Service; 2],
+        harms: &mut Harms,
+    ) {
+        let Some((last, sender)) = self.origin.zip(deployment.origin.as_ref()) else { return };
+        if last.has_folder_of(sender) {
+            return;
+        }
+
+        let [running, sent] = services.map(|service| self.template(service).deliveries);
+        for file in &sent {
+            // Other secrets come from variables, which have their own checks.
+            let is_file =
+                file.kind != DeliveryKind::Secret || sender.secret_files.contains_key(&file.name);
+            if is_file && running.iter().any(|own| are_lost_by_upload(own, file)) {
+                harms.add(Harm::ReplacedCredentials, &file.name, name);
             }
         }
     }
@@ -134,7 +161,7 @@ impl Comparison<'_, '_> {
             if running.template != restored.template {
                 let present = self.template(running).deliveries;
                 let mut older = self.template(restored).deliveries;
-                older.retain(|file| present.iter().any(|own| has_other_credentials(own, file)));
+                older.retain(|file| present.iter().any(|own| are_older(own, file)));
                 for file in &older {
                     harms.add(Harm::OlderCredentials, &file.name, name);
                 }
@@ -220,26 +247,6 @@ fn older_route_key(running: &Route, restored: &Route) -> Option<&'static str> {
 
     let (now, then) = running.options.users.as_ref().zip(restored.options.users.as_ref())?;
     (now != then).then_some("basic_auth")
-}
-
-/// Whether a rollback gives a file or a folder other secrets or certificates than it has.
-fn has_other_credentials(running: &Delivery, restored: &Delivery) -> bool {
-    if running.name != restored.name || running.entries == restored.entries {
-        return false;
-    }
-
-    let is_confidential = |entry: &&Entry| match &entry.content {
-        Content::File(bytes) => {
-            restored.kind == DeliveryKind::Secret
-                || String::from_utf8_lossy(bytes).contains(PEM_START)
-        }
-        Content::Folder | Content::Link(_) => false,
-    };
-    // Containers follow an original between deployments, so they may have a later certificate than their template.
-    let follows_original = running.kind == DeliveryKind::ReadOnly && running.original.is_some();
-    restored.entries.iter().filter(is_confidential).any(|entry| {
-        follows_original || running.entries.iter().all(|own| own.content != entry.content)
-    })
 }
 
 fn is_database(image: &str) -> bool {

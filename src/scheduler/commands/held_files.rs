@@ -2,7 +2,8 @@
 //!
 //! Containers follow the original of a read-only path, which has the files of the version that they leave. So the
 //! restored service gets a template without that original, and all hosts mount what was deployed with it. A path
-//! that is the same in both versions keeps its original: a renewed certificate must still arrive.
+//! that is the same in both versions keeps its original: a renewed certificate must still arrive. So does one with other
+//! credentials in an automatic rollback, because nobody has agreed to the older ones.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use fleet_types::{Project, Service};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
+use super::credentials::has_own;
 use crate::mounts::source_of;
 
 /// Corrects the services that a rollback has restored, or that a failed update would. `before` is the project before
@@ -23,6 +25,7 @@ pub(super) fn hold(
     given: &Given<'_>,
 ) {
     let mut new = Vec::new();
+    let is_automatic = matches!(change, Change::Up(_));
     let jobs = before.map_or_default(Project::jobs);
     let read =
         |id: &str| Template::decode(&blobs.get(id).cloned().or_else(|| (given.blob)(id))?.0).ok();
@@ -43,7 +46,12 @@ pub(super) fn hold(
             _ => continue,
         };
         let Some(mut template) = read(&restored.template) else { continue };
-        if hold_service(restored, &mut template, (&left.unwrap_or_default(), &project.home)) {
+        if hold_service(
+            restored,
+            &mut template,
+            (&left.unwrap_or_default(), &project.home),
+            is_automatic,
+        ) {
             let raw = Raw::of(&template);
             restored.template = blob_id(&project.salt, &raw);
             new.push((restored.template.clone(), raw));
@@ -57,13 +65,15 @@ fn hold_service(
     service: &mut Service,
     template: &mut Template,
     (left, home): (&Template, &str),
+    is_automatic: bool,
 ) -> bool {
     let mut has_changed = false;
     for delivery in &mut template.deliveries {
         let is_same = |other: &Delivery| {
+            let is_equal = other.tree == delivery.tree && other.entries == delivery.entries;
             other.original.is_some()
-                && (&other.name, &other.tree) == (&delivery.name, &delivery.tree)
-                && other.entries == delivery.entries
+                && other.name == delivery.name
+                && (is_equal || is_automatic && has_own(delivery, other))
         };
         if delivery.kind == DeliveryKind::Writable {
             // Earlier releases let such a file travel. Its data is at home by now.
@@ -95,6 +105,7 @@ fn hold_service(
 mod tests {
     use fleet_types::State;
     use fleet_types::api::{Definition, Deployment};
+    use fleet_types::template::{Content, Entry};
 
     use super::*;
     use crate::apply;
@@ -115,6 +126,29 @@ mod tests {
     }
 
     #[test]
+    fn an_automatic_rollback_keeps_a_renewed_certificate() {
+        let with = |text: &str| {
+            let entries = vec![Entry {
+                path: String::new(),
+                mode: 0,
+                uid: 0,
+                gid: 0,
+                content: Content::File(text.into()),
+            }];
+            let original = Some(Original::default());
+            let deliveries = vec![Delivery { entries, original, ..Delivery::default() }];
+            Template { deliveries, ..Template::default() }
+        };
+        for (start, is_automatic, is_held) in
+            [("-----BEGIN ", true, false), ("-----BEGIN ", false, true), ("listen ", true, true)]
+        {
+            let [mut old, left] = [1, 2].map(|number| with(&format!("{start}{number}")));
+            hold_service(&mut Service::default(), &mut old, (&left, "h1"), is_automatic);
+            assert_eq!(old.deliveries[0].original.is_none(), is_held, "{start}, {is_automatic}");
+        }
+    }
+
+    #[test]
     fn a_file_that_was_sent_from_a_laptop_is_restored_as_the_data_at_home() {
         let (name, target) = ("./db".to_owned(), "/db".to_owned());
         let sent = Delivery { name, target, kind: DeliveryKind::Writable, ..Delivery::default() };
@@ -122,7 +156,7 @@ mod tests {
         let (mut service, mut left) = (Service::default(), Template::default());
         let mounts = serde_json::json!({"Binds": ["/etc/x:/x:ro", "/place/db:/db:rw"]});
         left.request.insert("HostConfig".to_owned(), mounts);
-        assert!(hold_service(&mut service, &mut template, (&left, "h1")));
+        assert!(hold_service(&mut service, &mut template, (&left, "h1"), false));
         let data = Original { host: "h1".to_owned(), path: "/place/db".to_owned() };
         assert_eq!(template.deliveries[0].original, Some(data));
         assert_eq!(service.placement.home.as_deref(), Some("mounts ./db"));

@@ -56,6 +56,16 @@ pub enum DeployError {
         printable(place)
     )]
     OtherApplication { project: String, place: String },
+    #[error(
+        "The project {project} was deployed from {}, and Docker Compose runs a second installation of it on this host. Nothing \
+         has changed. Give this one another name, or remove it with \"docker compose down\"",
+        printable(place)
+    )]
+    SecondInstallation { project: String, place: String },
+    #[error(
+        "the file of the secret {0} has changed, and only \"portolan compose up -d\" gives it to the containers"
+    )]
+    ChangedSecret(String),
     #[error("Docker Compose runs the project {project}. Name no service, to take all of it over")]
     PartialTakeOver { project: String },
     #[error(

@@ -25,15 +25,19 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Runs steps that ` | ` separates, and returns the harms of the last one. All earlier ones count as confirmed.
-    fn harms_of(steps: &str) -> String {
-        let mut cluster = Self {
+    fn new() -> Self {
+        Self {
             folder: tempfile::tempdir().unwrap(),
             state: State::default(),
             memory: ImageMemory::default(),
             blobs: BTreeMap::new(),
             secrets: Secrets::default(),
-        };
+        }
+    }
+
+    /// Runs steps that ` | ` separates, and returns the harms of the last one. All earlier ones count as confirmed.
+    fn harms_of(steps: &str) -> String {
+        let mut cluster = Self::new();
         let mut last = Harms::default();
         for step in steps.split(" | ") {
             last = cluster.take(step);
@@ -90,7 +94,10 @@ impl Cluster {
     }
 
     fn up(&self, shell: &str) -> Change {
-        Change::Up(Box::new(translate(&self.load(shell), &Context::default()).unwrap().deployment))
+        let files = self.load(shell);
+        let mut deployment = translate(&files, &Context::default()).unwrap().deployment;
+        deployment.origin = Some(crate::ownership::folder_of(&files));
+        Change::Up(Box::new(deployment))
     }
 
     fn send(&mut self, change: &Change) -> Harms {
@@ -105,6 +112,7 @@ impl Cluster {
             change,
             before: before.as_ref().unwrap_or(&none),
             removed: &self.memory.removed,
+            origin: self.memory.origin.as_ref(),
             after: &changed.project,
             stored: &self.secrets,
             blob: &|id| self.blobs.get(id),
@@ -229,6 +237,42 @@ fn a_rollback_brings_back_no_older_secret_or_certificate() {
         ),
         (&format!("{mount} | f 1 | up | f 2 | up | rollback"), ""),
     ]);
+}
+
+#[test]
+fn a_clone_replaces_no_certificate_or_file_with_secrets() {
+    let mount = "a: volumes: ['./f:/f:ro']";
+    check(&[
+        ("a: secrets: [key] | key 1 | up | clone | key 2 | up", "ReplacedCredentials secrets.key"),
+        ("a: secrets: [key] | key 1 | up | clone | key 1 | up", ""),
+        ("a: secrets: [key] | key 1 | up | key 2 | up", ""),
+        (
+            &format!("{mount} | f -----BEGIN 1 | up | clone | f none | up"),
+            "ReplacedCredentials ./f",
+        ),
+        (
+            &format!("{mount} | f ann:$2y$1 | up | clone | f ann:$2y$2 | up"),
+            "ReplacedCredentials ./f",
+        ),
+        (&format!("{mount} | f 1 | up | clone | f 2 | up"), ""),
+    ]);
+}
+
+#[test]
+fn a_changed_file_of_a_secret_needs_up() {
+    let cluster = &mut Cluster::new();
+    for step in ["a: secrets: [key]", "key 1", "up"] {
+        cluster.take(step);
+    }
+    let changed = |service: &str| {
+        let deployed = cluster.memory.origin.as_ref().unwrap();
+        crate::ownership::changed_secret(deployed, &cluster.load(""), &[service.to_owned()].into())
+    };
+    assert_eq!(changed("a"), None);
+
+    let file = std::fs::File::open(cluster.folder.path().join("key")).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!([changed("a"), changed("b")], [Some("key".to_owned()), None]);
 }
 
 #[test]

@@ -60,7 +60,7 @@ pub use error::DeployError;
 pub use files::Edit;
 pub use fleet::Fleet;
 pub use logs::FailureLogs;
-pub use ownership::check_ownership;
+pub use ownership::{check_installation, check_ownership, check_secret_files};
 pub use pending::{Aftermath, ChangeReport, ChangeRequest, Finished, PendingChange, Sent};
 pub use snapshot::{FleetSnapshot, Notify, Prepared, TakeOver};
 pub use standby_move::{MoveError, StandbyMove};

@@ -1,6 +1,9 @@
-//! Keeps a command away from another application whose folder has the same name. [`fleet_types::origin`] has the rule.
+//! Compares the files of a command with those of the last `up`. That keeps the command away from another application with the same
+//! name, for which [`fleet_types::origin`] has the rule, and from outdated secrets.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use anyhow::Result;
 use compose::Project;
@@ -43,9 +46,78 @@ pub async fn check_ownership(fleet: &Fleet, files: &Project) -> Result<()> {
         .into())
 }
 
-/// An origin with only the machine and the folder.
+/// Fails if Docker Compose runs a project of this name on this host, and the cluster's one has come from elsewhere. Whatever its
+/// name and its folder are, these files then belong to a second installation.
+///
+/// # Errors
+///
+/// [`DeployError::SecondInstallation`], and if the server can't be reached.
+pub async fn check_installation(fleet: &Fleet, project: &str) -> Result<()> {
+    let deployed = fleet.image_memory(project).await?.and_then(|memory| memory.origin);
+    let Some(deployed) = deployed.filter(|origin| origin.machine != machine()) else {
+        return Ok(());
+    };
+
+    let hosts = fleet.hosts().await?.hosts;
+    if hosts.get(&machine()).is_some_and(|own| own.host.foreign_projects.contains_key(project))
+        && let Some(view) = fleet.project(project).await?
+        && view.project.taken_over != Some(machine())
+    {
+        let (project, place) = (project.to_owned(), deployed.place());
+        return Err(DeployError::SecondInstallation { project, place }.into());
+    }
+    Ok(())
+}
+
+/// Fails if these services, or all if none is named, would start with an outdated file of a secret.
+///
+/// # Errors
+///
+/// [`DeployError::ChangedSecret`], and if the server can't be reached.
+pub async fn check_secret_files(
+    fleet: &Fleet,
+    files: &Project,
+    services: &BTreeSet<String>,
+) -> Result<()> {
+    if files.secrets.is_empty() {
+        return Ok(());
+    }
+    let deployed = fleet.image_memory(&files.name).await?.and_then(|memory| memory.origin);
+    match deployed.and_then(|deployed| changed_secret(&deployed, files, services)) {
+        Some(secret) => Err(DeployError::ChangedSecret(secret).into()),
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn changed_secret(
+    deployed: &Origin,
+    files: &Project,
+    services: &BTreeSet<String>,
+) -> Option<String> {
+    let present = Some(folder_of(files)).filter(|folder| deployed.has_folder_of(folder))?;
+    let chosen =
+        files.services.iter().filter(|(name, _)| services.is_empty() || services.contains(*name));
+    let mut used = chosen.flat_map(|(_, service)| &service.secrets).map(|secret| &secret.source);
+    let changed = used.find(|secret| {
+        let name = format!("secrets.{secret}");
+        let times = deployed.secret_files.get(&name).zip(present.secret_files.get(&name));
+        times.is_some_and(|(then, now)| then != now)
+    });
+    changed.cloned()
+}
+
+fn changed_at(file: &str) -> Option<u64> {
+    let time = std::fs::metadata(file).ok()?.modified().ok()?;
+    time.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}
+
+/// An origin with only what needs no git.
 pub(crate) fn folder_of(files: &Project) -> Origin {
+    let secrets = files.secrets.iter();
     Origin {
+        secret_files: secrets
+            .filter_map(|(key, secret)| Some((format!("secrets.{key}"), changed_at(&secret.file)?)))
+            .collect(),
         machine: machine(),
         folder: files.working_dir.display().to_string(),
         ..Origin::default()

@@ -32,6 +32,8 @@ pub enum Harm {
     OlderSecret,
     /// A rollback brings back an older certificate, file with secrets, or list of users.
     OlderCredentials,
+    /// Another folder than that of the last `up` replaces a certificate, a file with secrets, or a list of users.
+    ReplacedCredentials,
     /// A service loses `x-backup` or `x-singleton`.
     DroppedKey,
     /// A route loses a key that protects it.
@@ -40,6 +42,8 @@ pub enum Harm {
     SharedData,
     /// A project begins to use a volume on which another one runs.
     TakenVolume,
+    /// A project begins to use a volume that it has never had, on a host that is not its home.
+    StrayVolume,
     /// A key resembles one of Portolan's, and has no effect.
     MisspeltKey,
     /// A writable bind mount has changed both on the sender's machine and on the home host.
@@ -74,6 +78,12 @@ impl Harm {
             Self::OlderSecret => "these secrets would go back to an older value",
             Self::OlderCredentials => {
                 "these certificates, files with secrets or lists of users would go back to an older version"
+            }
+            Self::ReplacedCredentials => {
+                "these certificates, files with secrets or lists of users have come from another folder, and would be replaced with this folder's"
+            }
+            Self::StrayVolume => {
+                "the host in parentheses has volumes with these names, and this project would take them as its own"
             }
             Self::DroppedKey => "services would lose these keys",
             Self::OpenedRoute => "routes would lose this protection",
@@ -114,6 +124,12 @@ impl Harm {
             }
             Self::OlderSecret | Self::OlderCredentials => {
                 "To keep the present ones, deploy the older files with \"up\""
+            }
+            Self::ReplacedCredentials => {
+                "To keep them, copy them into this folder, or deploy from that one"
+            }
+            Self::StrayVolume => {
+                "If they belong to another application, give this project another name"
             }
             Self::DroppedKey | Self::OpenedRoute => "The files may be outdated",
             Self::SharedData => {

@@ -32,6 +32,9 @@ pub struct Origin {
     pub digest: Option<String>,
     /// The [`image_stem`] of each service. It is empty for a service that is only built.
     pub services: BTreeMap<String, String>,
+    /// When the file of each secret was last changed, in milliseconds since 1970, by names such as `secrets.key`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_files: BTreeMap<String, u64>,
 }
 
 impl Origin {
@@ -122,6 +125,7 @@ mod tests {
         let digest = optional();
         let pairs = words.map(|word| word.split_once('=').unwrap());
         Origin {
+            secret_files: BTreeMap::new(),
             machine: machine.to_owned(),
             folder: folder.to_owned(),
             repository,

@@ -188,6 +188,7 @@ fn commands_work_as_with_docker_compose() {
     renew_volumes(h1);
     move_paths(h1, h2);
     keep_subnets(h1, h2);
+    interrupt_down(h1);
     keep_images(h1, h2);
 }
 
@@ -265,6 +266,16 @@ networks: {one: , two: }";
     old.shell("compose down");
 }
 
+/// The container ignores its stop signal, so the volume is still there at Ctrl-C.
+fn interrupt_down(h1: &Host) {
+    let yaml = "services: {db: {image: 'box:1', command: sleep 1000, network_mode: none, stop_grace_period: 4s, volumes: ['data:/data']}}
+volumes: {data: }";
+    let app = Project::new(h1, "spared", yaml);
+    app.shell("compose up -d; timeout -s INT 2 portolan compose down -v || true");
+    app.wait_for("! compose ls -aq | grep spared", seconds(30));
+    h1.run("docker volume inspect spared_data");
+}
+
 fn keep_images(h1: &Host, h2: &Host) {
     let image = format!("{}/own:1", h1.start_registry());
     let yaml = format!(
@@ -272,7 +283,9 @@ fn keep_images(h1: &Host, h2: &Host) {
 services:
   pulled: {{<<: *all, image: '{image}', build: ., deploy: {{placement: {{constraints: ['node.hostname == ${{ON:-h1}}']}}}}}}
   a: &far {{<<: *all, image: 'box:1', deploy: {{placement: {{constraints: [node.hostname == h2]}}}}}}
-  b: *far"
+  b: *far
+  c: {{<<: *far, network_mode: none, volumes: ['data:/data']}}
+volumes: {{data: }}"
     );
     let app =
         Project { prelude: "export DOCKER_CONFIG=/srv/login", ..Project::new(h1, "app", &yaml) };
@@ -294,12 +307,17 @@ services:
         "docker stop app-a-1; echo 'docker {{ remove_images_after = \"2s\" }}' >{}/images.hcl; sync",
         h2.file("config").display()
     ));
+    // The boot closes the gate that keeps Docker from starting c.
+    let gate = format!("readlink {} | grep ^/run/", h2.file("agent/membership").display());
+    h2.wait_for_success(&gate, seconds(30));
     h2.power_off();
     h2.power_on_with_agent();
-    h2.wait_for_text("docker ps --format {{.Names}}", "app-b-1", seconds(60));
+    for name in ["app-b-1", "app-c-1"] {
+        h2.wait_for_text("docker ps --format {{.Names}}", name, seconds(60));
+    }
     // When this is done, the agent has also looked at the other container.
     app.wait_for("compose restart b", seconds(60));
-    assert_eq!(h2.run("docker ps --format {{.Names}}").stdout, "app-b-1");
+    assert_eq!(h2.run("docker ps --format {{.Names}} | sort | xargs").stdout, "app-b-1 app-c-1");
 
     // A host pulls by the digest, and containerd's store lists that among the tags.
     app.shell("ON=h2 compose up -d --wait pulled");

@@ -35,6 +35,7 @@ fn data_stays_at_home_and_read_only_paths_follow_their_source() {
     let site =
         Project { prelude: "export XDG_CACHE_HOME=/run/cache", ..Project::new(h1, "site", SITE) };
     follow_edits(&site, &all);
+    keep_installations_apart(&site.on(h2));
     replace_under_mount(&site);
     roll_back(&site, &all);
     bring_home(&Project::new(h1, "notes", NOTES), h2);
@@ -272,4 +273,16 @@ fn measure(hosts: &[&Host], files: u32) {
     for project in [large, empty] {
         project.shell("compose down");
     }
+}
+
+/// Docker Compose runs a project with the same name and folder on this host.
+fn keep_installations_apart(twin: &Project<'_>) {
+    twin.write("compose.yaml", "services: {web: {image: 'box:1'}}");
+    twin.shell(
+        "docker run -d --name twin --network none -l com.docker.compose.project=site -l com.docker.compose.service=web \
+             -l com.docker.compose.config-hash=1 -l com.docker.compose.oneoff=False box:1 sleep 1000",
+    );
+    let refusal = "{ compose --dry-run down 2>&1 || true; } | grep 'second installation'";
+    twin.wait_for(refusal, seconds(30));
+    twin.shell("docker rm -f twin; rm compose.yaml");
 }

@@ -57,8 +57,20 @@ async fn archive_permit(archives: &Arc<Semaphore>) -> Result<OwnedSemaphorePermi
     permit.map_err(|_elapsed| full())?.map_err(|_closed| full())
 }
 
+const LACKS_TOKENS: &str = "This snapshot would lack the tokens, policies and roles. Ask a server, and with several datacenters use a \
+    token made with sudo and --local. \"portolan snapshot save --partial\" saves it anyway";
+
 /// `GET /v1/snapshot`: the current state as an archive.
 pub(super) async fn save(call: Call) -> Outcome {
+    // Consul's clients show no warning, so their backups would lack the tokens unnoticed.
+    let lacks_tokens = call.rights.is_some()
+        && is_limited(&call)
+        && !call.is_remote()
+        && keeper_of_tokens(&call).is_none();
+    if lacks_tokens && !call.params.has("partial") {
+        return Err(Failure::bad(LACKS_TOKENS));
+    }
+
     let plan = call.read_plan(Discovery::No)?;
     let permit = archive_permit(archives(&call)).await?;
     let options = plan.options.without_wait();
@@ -116,20 +128,13 @@ fn keeper_of_tokens(call: &Call) -> Option<&Replica> {
     call.common.guards.replica.as_ref().filter(|_| has_all && is_limited(call))
 }
 
-/// The warning for a caller that is no administrator. Consul's clients don't show it, so the log has it too.
+/// The warning for a caller that is no administrator.
 fn limits_of(call: &Call) -> &'static str {
     if call.is_remote() {
         return OVER_A_LINK;
     }
     if keeper_of_tokens(call).is_some() {
         return WITH_TOKENS;
-    }
-    if call.rights.as_ref().is_some_and(|rights| rights.is_confined()) {
-        tracing::warn!(
-            "this snapshot has no tokens; with several datacenters, use a token made with sudo and --local"
-        );
-    } else if call.rights.is_some() {
-        tracing::warn!("a snapshot through an agent has no tokens; ask a server for it");
     }
     ONLY_CONSULS_DATA
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Raw, Record as _, Stored};
 use fleet_commands::{
-    Changed, Comparison, add_taken_volumes, left_secret_warnings, proxy_warnings,
+    Changed, Comparison, add_stray_volumes, add_taken_volumes, left_secret_warnings, proxy_warnings,
 };
 use fleet_types::api::{Accepted, Change, Deployment};
 use fleet_types::deployed_secrets::note_older_secrets;
@@ -78,6 +78,7 @@ impl<'a> Command<'a> {
             change: self.change,
             before: &before,
             removed: &memory.removed,
+            origin: memory.origin.as_ref(),
             after: &changed.project,
             stored: &self.secrets_of(self.project),
             blob: &|id| changed.blobs.get(id).or(self.stored_blob(id)),
@@ -85,7 +86,7 @@ impl<'a> Command<'a> {
 
         let is_guard_off = self.state.options.guards_variables == Some(false);
         let mut harms = comparison.harms();
-        let left = self.compare_with_others(&mut harms);
+        let left = self.compare_with_others(&changed.project, &mut harms);
         let confirmed = harms
             .check(|harm, name| consent.covers(name) || is_guard_off && harm.concerns_variables())
             .or_else(|open| refuse(open.to_string()))?;
@@ -94,10 +95,11 @@ impl<'a> Command<'a> {
 
     /// Adds the harms that involve another project, and returns the warnings about the secrets that stay behind with one. A
     /// confined sender learns nothing about other projects.
-    fn compare_with_others(&self, harms: &mut Harms) -> Vec<String> {
+    fn compare_with_others(&self, after: &Project, harms: &mut Harms) -> Vec<String> {
         match self.change {
             Change::Up(deployment) if !self.sender.is_confined => {
                 add_taken_volumes(self.state, self.project, deployment, harms);
+                add_stray_volumes(self.state, (self.project, after), harms);
                 let secrets_of = |name: &str| self.secrets_of(name);
                 left_secret_warnings(self.state, self.project, deployment, &secrets_of, harms)
             }

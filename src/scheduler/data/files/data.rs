@@ -83,10 +83,16 @@ pub(super) fn write_note(file: &Path, text: &str) -> io::Result<()> {
 /// Whether a path has other content than another machine has put there.
 pub(super) fn is_written(root: &Path, path: &str) -> io::Result<bool> {
     Ok(match read(&note_path(root, path))? {
-        _ if is_empty(Path::new(path))? => false,
-        Some(sent) => scan(path).is_none_or(|tree| tree.id != sent),
-        None => true,
+        Some(sent) if Path::new(path).try_exists()? => {
+            scan(path).is_none_or(|tree| tree.id != sent)
+        }
+        _ => !is_empty(Path::new(path))?,
     })
+}
+
+/// Whether a path waits for its first content. One that containers have emptied doesn't.
+pub(super) fn is_unfilled(root: &Path, path: &str) -> io::Result<bool> {
+    Ok(is_empty(Path::new(path))? && !is_written(root, path)?)
 }
 
 /// Whether a path is missing, or is a file or a folder without content.
@@ -122,4 +128,26 @@ pub(super) fn set_aside(root: &Path, folder: &Path) -> io::Result<()> {
 /// Where [`set_aside`] puts a folder.
 pub(super) fn aside(root: &Path, folder: &Path) -> PathBuf {
     root.join(BROUGHT_HOME).join(folder.file_name().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_containers_have_emptied_is_not_filled_again() {
+        let root = tempfile::tempdir().unwrap();
+        let inbox = root.path().join("inbox");
+        let path = inbox.to_str().unwrap();
+        fs::create_dir(&inbox).unwrap();
+        assert!(is_unfilled(root.path(), path).unwrap());
+
+        fs::write(inbox.join("order"), "1").unwrap();
+        note_sent(root.path(), path).unwrap();
+        fs::remove_file(inbox.join("order")).unwrap();
+        assert!(!is_unfilled(root.path(), path).unwrap());
+
+        fs::remove_dir(&inbox).unwrap();
+        assert!(is_unfilled(root.path(), path).unwrap());
+    }
 }

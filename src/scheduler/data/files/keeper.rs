@@ -204,7 +204,7 @@ impl FileKeeper {
                 let _storing = project.storing.lock();
                 json!(data::locate(self.root(), &project.name, search)?)
             }
-            Request::IsEmpty(path) => json!(data::is_empty(Path::new(path))?),
+            Request::IsEmpty(path) => json!(data::is_unfilled(self.root(), path)?),
             Request::NoteSent(path) => json!(data::note_sent(self.root(), path)?),
             Request::IsWritten(path) => json!(data::is_written(self.root(), path)?),
             Request::Compare { path, content, tree } => {

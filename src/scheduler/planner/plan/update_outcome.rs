@@ -118,10 +118,7 @@ fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) ->
     })
 }
 
-/// Whether an application may have migrated its database at its start, and no old replica has run on the result.
-///
-/// A service with a migration of its own has said where that happens, and its old image has to work with the new schema. The same
-/// holds while an old replica still runs.
+/// Whether a migration or the application itself may have changed its database, and no old replica has run on the result.
 fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
     let services = &view.project.services;
     // A worker has no port, and nothing depends on it. It is not the one that migrates.
@@ -135,10 +132,8 @@ fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> 
         copy.instance.rollout.predecessor.is_some()
             || view.is_outdated(copy.instance) && copy.report.phase.is_alive()
     };
-    is_application
-        && !has_migration
+    (has_migration || is_application && needed.any(Service::may_own_data))
         && !view.is_job(name)
-        && needed.any(Service::may_own_data)
         && has_left_previous(view, name, service)
         && !view.copies(name).iter().any(runs_old)
 }

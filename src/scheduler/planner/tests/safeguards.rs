@@ -360,7 +360,7 @@ fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
     for (what, db, has_pre_start, replicas, is_rolled_back) in [
         ("it may have migrated", &stateful, false, 1, false),
         ("no database", &stateless, false, 1, true),
-        ("a migration of its own", &stateful, true, 1, true),
+        ("a migration of its own", &stateless, true, 1, false),
         ("an old replica runs", &stateful, false, 2, true),
     ] {
         let project = |version: u32| {
