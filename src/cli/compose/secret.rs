@@ -399,7 +399,7 @@ impl Set {
         // No service reads standard input or a pipe, so their variables reach only the services that name them.
         let file = if is_stdin || path == Path::new("/dev/stdin") || !path.is_file() {
             None
-        } else if is_named_by_none {
+        } else if is_named_by_none && is_variant_of_default(path) {
             Some(DEFAULT_FILE.to_owned())
         } else {
             Some(file_in_project(path, &options))
@@ -412,6 +412,16 @@ impl Set {
         };
         Ok(variables.into_iter().map(|(name, value)| (name, secret(value))).collect())
     }
+}
+
+/// Whether a file is named like the `.env` of a stage. One such as `stripe.env` must not reach all services that read `.env`.
+fn is_variant_of_default(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut words = name.split(['.', '-', '_']).filter(|word| !word.is_empty());
+    words.all(|word| {
+        ["env", "live", "local", "prod", "production", "secrets", "stage", "staging"]
+            .contains(&word)
+    })
 }
 
 /// The format of each `env_file` that names this file. `None` if the project can't be loaded, as without its secrets.
@@ -463,4 +473,23 @@ fn read(from: impl Read, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(limit as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_file_of_a_stage_stands_for_the_default_one() {
+        for (name, expected) in [
+            ("production.env", true),
+            ("a/.env.prod", true),
+            ("stripe.env", false),
+            (".env.db", false),
+        ] {
+            assert_eq!(
+                super::is_variant_of_default(std::path::Path::new(name)),
+                expected,
+                "{name}"
+            );
+        }
+    }
 }

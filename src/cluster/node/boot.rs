@@ -56,8 +56,14 @@ pub(super) async fn open_gate(
     gate: &Gate,
     is_left: &(dyn Fn(&ContainerInspectResponse) -> bool + Sync),
 ) {
-    // systemd starts a stopped Engine as soon as somebody connects to its socket.
-    while !docker::engine_runs() || Box::pin(gate.open(is_left)).await.is_err() {
+    let mut has_run = false;
+    loop {
+        // systemd starts a stopped Engine as soon as somebody connects to its socket. But not every Engine shows that it runs.
+        let runs = docker::engine_runs();
+        has_run |= runs;
+        if (runs || !has_run) && Box::pin(gate.open(is_left)).await.is_ok() {
+            return;
+        }
         sleep(RETURN_PAUSE).await;
     }
 }

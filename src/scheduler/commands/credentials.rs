@@ -3,7 +3,7 @@
 use fleet_types::template::{Content, Delivery, DeliveryKind};
 
 /// How a certificate or a key in PEM begins, and how the hashes in a file of `htpasswd` do.
-const MARKS: [&str; 5] = ["-----BEGIN ", ":$2", ":$apr1$", ":$6$", ":{SHA}"];
+const MARKS: [&str; 7] = ["-----BEGIN ", ":$2a$", ":$2b$", ":$2y$", ":$apr1$", ":$6$", ":{SHA}"];
 
 fn credentials(delivery: &Delivery) -> impl Iterator<Item = &Content> {
     let contents = delivery.entries.iter().map(|entry| &entry.content);

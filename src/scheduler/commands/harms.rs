@@ -36,8 +36,8 @@ pub struct Comparison<'a, 'b> {
     pub before: &'b Project,
     /// What the cluster remembers of the services that have left the project, as with `down`.
     pub removed: &'b BTreeMap<String, Service>,
-    /// Where the files of its last `up` have come from.
-    pub origin: Option<&'b Origin>,
+    /// From where each of its services was last deployed.
+    pub senders: &'b BTreeMap<String, Origin>,
     /// The project after it.
     pub after: &'b Project,
     /// The stored secrets of the project.
@@ -128,7 +128,9 @@ impl Comparison<'_, '_> {
         services: [&Service; 2],
         harms: &mut Harms,
     ) {
-        let Some((last, sender)) = self.origin.zip(deployment.origin.as_ref()) else { return };
+        let Some((last, sender)) = self.senders.get(name).zip(deployment.origin.as_ref()) else {
+            return;
+        };
         if last.has_folder_of(sender) {
             return;
         }

@@ -38,6 +38,7 @@ pub fn add_stray_volumes(state: &State, (project, after): (&str, &Project), harm
                 .all(|service| service.placement.constraints.is_empty() && !service.is_global);
         let mut own_hosts = after.taken_over.iter().chain([&after.home]);
         if volume.is_external
+            || volume.is_remote
             || is_known
             || !is_pinned_by_volume
             || own_hosts.any(|host| state.has_volume(host, name))

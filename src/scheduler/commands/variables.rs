@@ -13,9 +13,10 @@ use fleet_types::template::Template;
 use fleet_types::{NotedVariables, Service};
 use serde_json::Value;
 
-/// Parts of the names of variables whose defaults are never meant for production.
-const CONFIDENTIAL: [&str; 8] =
-    ["AUTH", "CREDENTIAL", "KEY", "PASS", "PW", "SALT", "SECRET", "TOKEN"];
+use super::mounts::written_sources;
+
+/// Parts of the names of variables whose defaults are not meant for production: secrets, and the addresses of data.
+const VITAL: &str = "AUTH CREDENTIAL KEY PASS PW SALT SECRET TOKEN ADDR BUCKET DATABASE DB DSN ENDPOINT ENV HOST SERVER URI URL";
 
 /// Adds the variables that the service `old` has had a value for, and that the sender lacks. `templates` are its old and its
 /// new one. The old one is empty after `down`.
@@ -42,8 +43,14 @@ pub(super) fn add_lost_variables(
             harms.add(Harm::EmptiedVariable, variable, name);
         }
     }
+    // The default may be an older image, or another folder.
+    let [before, after] = templates;
+    let is_down = before.request.is_empty();
+    let keeps_data = old.image.name == after.image.name
+        && (is_down || written_sources(before).eq(written_sources(after)));
     for variable in noted.used.intersection(&unset.defaulted) {
-        if !noted.like_default.contains(variable) && !is_own_override(noted, variable, unset) {
+        let is_meant = keeps_data && is_own_override(noted, variable, unset);
+        if !noted.like_default.contains(variable) && !is_meant {
             harms.add(Harm::DefaultedVariable, variable, name);
         }
     }
@@ -54,7 +61,7 @@ fn is_own_override(noted: &NotedVariables, variable: &str, unset: &UnsetVariable
     let upper = variable.to_uppercase();
     noted.from_shell.get(variable) == Some(&unset.place)
         && !noted.from_secrets.contains(variable)
-        && !CONFIDENTIAL.iter().any(|part| upper.contains(part))
+        && !VITAL.split(' ').any(|part| upper.contains(part))
 }
 
 /// An earlier release has noted no names. So the container's own variables have to show the loss.

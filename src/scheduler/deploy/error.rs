@@ -57,13 +57,14 @@ pub enum DeployError {
     )]
     OtherApplication { project: String, place: String },
     #[error(
-        "The project {project} was deployed from {}, and Docker Compose runs a second installation of it on this host. Nothing \
-         has changed. Give this one another name, or remove it with \"docker compose down\"",
-        printable(place)
+        "The project {project} was deployed from {}, and this host has a second installation of it under Docker Compose. Nothing has \
+         changed. Give this one another name. If its containers are only left over, run \"docker rm {}\"",
+        printable(place),
+        printable(containers)
     )]
-    SecondInstallation { project: String, place: String },
+    SecondInstallation { project: String, place: String, containers: String },
     #[error(
-        "the file of the secret {0} has changed, and only \"portolan compose up -d\" gives it to the containers"
+        "the file of the secret {0} was written after its deployment, and only \"portolan compose up -d\" gives it to the containers"
     )]
     ChangedSecret(String),
     #[error("Docker Compose runs the project {project}. Name no service, to take all of it over")]

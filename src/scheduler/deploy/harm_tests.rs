@@ -49,6 +49,11 @@ impl Cluster {
         let (word, rest) = step.split_once(' ').unwrap_or((step, ""));
         match word {
             "up" => return self.send(&self.up(rest)),
+            "only-b" => {
+                let Change::Up(mut deployment) = self.up("") else { unreachable!() };
+                deployment.services.remove("a");
+                return self.send(&Change::Up(deployment));
+            }
             "down" => return self.send(&Change::Down { volumes: rest == "-v", only: None }),
             "rollback" => return self.send(&Change::Rollback(Some(1))),
             "scale" => return self.send(&Change::Scale([("a".to_owned(), 2)].into())),
@@ -112,7 +117,7 @@ impl Cluster {
             change,
             before: before.as_ref().unwrap_or(&none),
             removed: &self.memory.removed,
-            origin: self.memory.origin.as_ref(),
+            senders: &self.memory.senders,
             after: &changed.project,
             stored: &self.secrets,
             blob: &|id| self.blobs.get(id),
@@ -159,6 +164,8 @@ fn a_variable_keeps_the_value_that_it_has_had() {
         ("a: command: '${V:-0}' | .env V=1 | up | up V=", "DefaultedVariable V"),
         ("a: command: '${V:-0}' | .env V=0 | up | down | clone | up", ""),
         ("a: command: '${V:-0}' | up V=1 | up", ""),
+        ("a: command: '${DB_URL:-0}' | up DB_URL=1 | up", "DefaultedVariable DB_URL"),
+        ("a: volumes: ['${V:-/srv/a}:/data'] | up V=/srv/b | up", "DefaultedVariable V"),
         ("a: command: '${V:-0}' | up V=1 | clone | up", "DefaultedVariable V"),
         ("a: command: '${PASSWORD:-0}' | up PASSWORD=1 | up", "DefaultedVariable PASSWORD"),
     ]);
@@ -244,6 +251,10 @@ fn a_clone_replaces_no_certificate_or_file_with_secrets() {
     let mount = "a: volumes: ['./f:/f:ro']";
     check(&[
         ("a: secrets: [key] | key 1 | up | clone | key 2 | up", "ReplacedCredentials secrets.key"),
+        (
+            "a: secrets: [key] | key 1 | up | clone | key 2 | only-b | up",
+            "ReplacedCredentials secrets.key",
+        ),
         ("a: secrets: [key] | key 1 | up | clone | key 1 | up", ""),
         ("a: secrets: [key] | key 1 | up | key 2 | up", ""),
         (
@@ -254,7 +265,7 @@ fn a_clone_replaces_no_certificate_or_file_with_secrets() {
             &format!("{mount} | f ann:$2y$1 | up | clone | f ann:$2y$2 | up"),
             "ReplacedCredentials ./f",
         ),
-        (&format!("{mount} | f 1 | up | clone | f 2 | up"), ""),
+        (&format!("{mount} | f $1:$2 | up | clone | f $1:$2; | up"), ""),
     ]);
 }
 
@@ -265,8 +276,11 @@ fn a_changed_file_of_a_secret_needs_up() {
         cluster.take(step);
     }
     let changed = |service: &str| {
-        let deployed = cluster.memory.origin.as_ref().unwrap();
-        crate::ownership::changed_secret(deployed, &cluster.load(""), &[service.to_owned()].into())
+        crate::ownership::changed_secret(
+            &cluster.memory.senders,
+            &cluster.load(""),
+            &[service.to_owned()].into(),
+        )
     };
     assert_eq!(changed("a"), None);
 

@@ -1,7 +1,7 @@
 //! Compares the files of a command with those of the last `up`. That keeps the command away from another application with the same
 //! name, for which [`fleet_types::origin`] has the rule, and from outdated secrets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -46,7 +46,7 @@ pub async fn check_ownership(fleet: &Fleet, files: &Project) -> Result<()> {
         .into())
 }
 
-/// Fails if Docker Compose runs a project of this name on this host, and the cluster's one has come from elsewhere. Whatever its
+/// Fails if Docker Compose has containers of a project of this name on this host, and the cluster's one has come from elsewhere. Whatever its
 /// name and its folder are, these files then belong to a second installation.
 ///
 /// # Errors
@@ -59,12 +59,14 @@ pub async fn check_installation(fleet: &Fleet, project: &str) -> Result<()> {
     };
 
     let hosts = fleet.hosts().await?.hosts;
-    if hosts.get(&machine()).is_some_and(|own| own.host.foreign_projects.contains_key(project))
+    if let Some(foreign) =
+        hosts.get(&machine()).and_then(|own| own.host.foreign_projects.get(project))
         && let Some(view) = fleet.project(project).await?
         && view.project.taken_over != Some(machine())
     {
         let (project, place) = (project.to_owned(), deployed.place());
-        return Err(DeployError::SecondInstallation { project, place }.into());
+        let containers = Vec::from_iter(foreign.keys().cloned()).join(" ");
+        return Err(DeployError::SecondInstallation { project, place, containers }.into());
     }
     Ok(())
 }
@@ -82,28 +84,30 @@ pub async fn check_secret_files(
     if files.secrets.is_empty() {
         return Ok(());
     }
-    let deployed = fleet.image_memory(&files.name).await?.and_then(|memory| memory.origin);
-    match deployed.and_then(|deployed| changed_secret(&deployed, files, services)) {
+    let senders = fleet.image_memory(&files.name).await?.map_or_default(|memory| memory.senders);
+    match changed_secret(&senders, files, services) {
         Some(secret) => Err(DeployError::ChangedSecret(secret).into()),
         None => Ok(()),
     }
 }
 
 pub(crate) fn changed_secret(
-    deployed: &Origin,
+    senders: &BTreeMap<String, Origin>,
     files: &Project,
     services: &BTreeSet<String>,
 ) -> Option<String> {
-    let present = Some(folder_of(files)).filter(|folder| deployed.has_folder_of(folder))?;
-    let chosen =
+    let present = folder_of(files);
+    let mut chosen =
         files.services.iter().filter(|(name, _)| services.is_empty() || services.contains(*name));
-    let mut used = chosen.flat_map(|(_, service)| &service.secrets).map(|secret| &secret.source);
-    let changed = used.find(|secret| {
-        let name = format!("secrets.{secret}");
-        let times = deployed.secret_files.get(&name).zip(present.secret_files.get(&name));
-        times.is_some_and(|(then, now)| then != now)
-    });
-    changed.cloned()
+    chosen.find_map(|(name, service)| {
+        let deployed = senders.get(name).filter(|sender| sender.has_folder_of(&present))?;
+        let changed = service.secrets.iter().find(|secret| {
+            let name = format!("secrets.{}", secret.source);
+            let times = deployed.secret_files.get(&name).zip(present.secret_files.get(&name));
+            times.is_some_and(|(then, now)| then != now)
+        });
+        Some(changed?.source.clone())
+    })
 }
 
 fn changed_at(file: &str) -> Option<u64> {

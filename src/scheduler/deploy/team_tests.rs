@@ -211,7 +211,7 @@ impl Team {
         let before = self.state.projects.get(name);
         if let (Change::Up(_), Some(before)) = (change, before) {
             let comparison = Comparison {
-                origin: None,
+                senders: &BTreeMap::new(),
                 change,
                 before,
                 removed: &BTreeMap::new(),

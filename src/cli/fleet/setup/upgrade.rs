@@ -184,9 +184,9 @@ fn cluster_plan(is_open: bool, is_undecided: bool, traffic: Option<bool>) -> Opt
     Some(plan)
 }
 
-/// Turns the encryption on or declines it, unless an administrator has done either.
+/// Declines the encryption, or turns it on unless an administrator has chosen. An upgraded leader may have turned it on meanwhile.
 async fn set_traffic(server: &mut Host, is_encrypted: bool, dialog: &Dialog<'_, '_>) -> Result<()> {
-    if !Observation::read(server).await?.is_traffic_undecided {
+    if is_encrypted && !Observation::read(server).await?.is_traffic_undecided {
         return Ok(());
     }
 

@@ -78,7 +78,7 @@ impl<'a> Command<'a> {
             change: self.change,
             before: &before,
             removed: &memory.removed,
-            origin: memory.origin.as_ref(),
+            senders: &memory.senders,
             after: &changed.project,
             stored: &self.secrets_of(self.project),
             blob: &|id| changed.blobs.get(id).or(self.stored_blob(id)),

@@ -138,7 +138,19 @@ impl Docker {
     ) -> Result<String> {
         let options = CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
         let gate = Gate::of(self.options.files.root());
-        match Box::pin(gate.create_container(&engine.client, options, body)).await {
+        let mut has_driver = false;
+        for endpoint in &creation.template.endpoints {
+            has_driver = has_driver
+                || engine.client.inspect_network(&endpoint.network, None).await.is_ok_and(
+                    |network| {
+                        network
+                            .id
+                            .zip(self.options.overlay.as_ref())
+                            .is_some_and(|(id, overlay)| overlay.has_engine_network(&id))
+                    },
+                );
+        }
+        match Box::pin(gate.create_container(&engine.client, options, body, has_driver)).await {
             Ok(created) => Ok(created.id),
             Err(error) => self.recover(engine, creation, name, error).await,
         }

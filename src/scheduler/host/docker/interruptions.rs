@@ -68,10 +68,13 @@ impl Docker {
         let report = &observed.container.report;
         let (path, run, client) =
             (self.interruption_note(&report.id), report.started_at.clone(), engine.client.clone());
+        let engine_runs = self.options.engine_runs;
+        let ran = engine_runs.is_some_and(|runs| runs());
         tokio::spawn(async move {
             write_stop(path.with_extension(BY_HAND), run.clone()).await;
             tokio::time::sleep(SHUTDOWN_MAX).await;
-            if client.ping().await.is_ok() {
+            // systemd starts a stopped Engine as soon as somebody connects to its socket.
+            if engine_runs.is_none_or(|runs| runs() == ran) && client.ping().await.is_ok() {
                 write_stop(path.with_extension(FOR_GOOD), run).await;
             }
         });

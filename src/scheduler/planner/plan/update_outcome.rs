@@ -127,12 +127,13 @@ fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> 
         || services.values().any(|other| other.depends_on.contains_key(name));
     let has_migration =
         service.has_pre_start || service.depends_on.keys().any(|other| view.is_job(other));
-    let mut needed = service.depends_on.keys().filter_map(|other| services.get(other));
+    // Many files name no dependency on the database.
+    let has_database = services.iter().any(|(other, own)| other != name && own.may_own_data());
     let runs_old = |copy: &Placed<'_>| {
         copy.instance.rollout.predecessor.is_some()
             || view.is_outdated(copy.instance) && copy.report.phase.is_alive()
     };
-    (has_migration || is_application && needed.any(Service::may_own_data))
+    (has_migration || is_application && has_database)
         && !view.is_job(name)
         && has_left_previous(view, name, service)
         && !view.copies(name).iter().any(runs_old)

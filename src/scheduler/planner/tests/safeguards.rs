@@ -366,7 +366,7 @@ fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
         let project = |version: u32| {
             let placement = json!({"ports": [{"number": 80, "protocol": "tcp"}]});
             let app = json!({"version": version, "image": {"id": format!("app:{version}")}, "replicas": replicas,
-                "placement": placement, "depends_on": {"db": {}}, "has_pre_start": has_pre_start});
+                "placement": placement, "has_pre_start": has_pre_start});
             json!({"app": app, "db": db})
         };
         let mut fleet = Fleet::new(3);

@@ -38,6 +38,9 @@ pub struct ImageMemory {
     /// Where the files of the last `up` have come from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
+    /// The same for each service, with only the place and the files of secrets. An `up` may leave services out.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub senders: BTreeMap<String, Origin>,
     /// The services that have left the project, with only what they could lose when they return.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed: BTreeMap<String, Service>,
@@ -130,6 +133,8 @@ impl ImageMemory {
             self.follow_deployment(deployment, after);
         }
         self.follow_origin(before, change);
+        self.senders
+            .retain(|name, _| after.services.get(name).is_some_and(|own| own.one_off_of.is_none()));
         self.follow_removals(before, after);
         self.data_hosts.clone_from(&after.data_hosts);
         self.bound(after);
@@ -141,6 +146,18 @@ impl ImageMemory {
             && Raw::of(origin).0.len() <= ORIGIN_BYTES_MAX
         {
             self.origin = Some(origin.clone());
+            let is_kept = |name: &&String| {
+                deployment.keep.contains(*name)
+                    && before.is_some_and(|own| own.services.contains_key(*name))
+            };
+            let sender = Origin {
+                repository: None,
+                digest: None,
+                services: BTreeMap::new(),
+                ..origin.clone()
+            };
+            let sent = deployment.services.keys().filter(|name| !is_kept(name));
+            self.senders.extend(sent.map(|name| (name.clone(), sender.clone())));
         } else if self.origin.is_none() && matches!(change, Change::Down { .. }) {
             self.origin = before.and_then(Origin::of_record);
         }

@@ -113,10 +113,12 @@ impl Gate {
 
     /// Whether an error of the Engine is about the link.
     pub fn is_refusal(error: &str) -> bool {
-        error.split(['"', '\'', ':', ' ']).any(|word| Path::new(word).ends_with(LINK))
+        // With `userns-remap`, the error names no path.
+        error == "no such file or directory"
+            || error.split(['"', '\'', '`', ':', ' ']).any(|word| Path::new(word).ends_with(LINK))
     }
 
-    /// Creates a container, with the gate if it needs one.
+    /// Creates a container, with the gate if it needs one. `has_driver` says that the driver of one of its networks can refuse it.
     ///
     /// # Errors
     ///
@@ -126,8 +128,10 @@ impl Gate {
         engine: &Docker,
         options: CreateContainerOptions,
         body: ContainerCreateBody,
+        has_driver: bool,
     ) -> std::result::Result<ContainerCreateResponse, Error> {
-        if body.host_config.as_ref().is_some_and(needs_gate)
+        if !has_driver
+            && body.host_config.as_ref().is_some_and(needs_gate)
             && (self.0.is_symlink() || self.point_at(&self.0.with_extension("open")).is_ok())
         {
             let mut gated = body.clone();
@@ -153,9 +157,8 @@ fn needs_gate(host: &HostConfig) -> bool {
     let short = host.binds.iter().flatten().filter_map(|bind| bind.split(':').nth(1));
     let long = host.mounts.iter().flatten().filter_map(|mount| mount.target.as_deref());
     let targets: Vec<_> = short.chain(long).map(Path::new).collect();
-    let mode = host.network_mode.as_deref();
-    // Without a mount, a container in the host's network has no data, and no other host runs it.
-    (matches!(mode, Some("none" | "bridge")) || mode == Some("host") && !targets.is_empty())
+    // A container in the network of another one can't start without that.
+    !host.network_mode.as_deref().is_some_and(|mode| mode.starts_with("container:"))
         && matches!(policy, Some(Policy::ALWAYS | Policy::UNLESS_STOPPED | Policy::ON_FAILURE))
         && !targets.contains(&Path::new("/dev"))
 }
@@ -170,10 +173,11 @@ mod tests {
     fn a_container_gets_the_gate_if_the_engine_would_start_it_unchecked() {
         for (mode, policy, binds, expected) in [
             ("host", "always", json!(["data:/data"]), true),
-            ("host", "always", json!([]), false),
+            ("host", "always", json!([]), true),
             ("bridge", "unless-stopped", json!([]), true),
             ("none", "no", json!(["data:/data"]), false),
-            ("shop_default", "always", json!(["data:/data"]), false),
+            ("proxy", "always", json!(["data:/data"]), true),
+            ("container:vpn", "always", json!(["data:/data"]), false),
         ] {
             let host =
                 json!({"NetworkMode": mode, "RestartPolicy": {"Name": policy}, "Binds": binds});
@@ -190,6 +194,7 @@ mod tests {
         for (error, expected) in [
             ("bind source path does not exist: /var/lib/portolan/membership", true),
             ("error mounting \"/var/lib/portolan/membership\" to rootfs", true),
+            ("cannot stat `/var/lib/portolan/membership`: No such file or directory", true),
             ("bind source path does not exist: /srv/membership/photos", false),
         ] {
             assert_eq!(Gate::is_refusal(error), expected, "{error}");
