@@ -182,7 +182,7 @@ pub(super) const CRATES: &[Crate] = &[
         folder: "src/scheduler/host",
         may_use: &["base", "client", "engines", "fleet-types", "host-data", "overlay"],
         layers: &[
-            &["candidates", "store"],
+            &["candidates", "leases", "store"],
             &["runtime", "standby"],
             &["agent", "docker", "ingress", "simulated"],
         ],

@@ -480,6 +480,20 @@ pub const BUGS: &[Bug] = &[
         symptom: "two workers run while a host is cut off",
         expected: &[Layer::Simulation],
     },
+    Bug {
+        number: "B66",
+        description: "an active host takes older data for the newest",
+        files: "src/scheduler/host/standby/descent.rs",
+        symptom: "services run on the data of a disk image",
+        expected: &[Layer::Simulation],
+    },
+    Bug {
+        number: "B67",
+        description: "the lease for a project's traffic never ends",
+        files: "src/scheduler/host/standby/fence.rs",
+        symptom: "clients reach two hosts while an agent hangs",
+        expected: &[Layer::Simulation],
+    },
 ];
 
 #[cfg(test)]

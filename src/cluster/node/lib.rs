@@ -19,6 +19,7 @@
 mod admin_socket;
 mod backups;
 mod boot;
+mod broken_link;
 mod certificates;
 mod data_dir;
 mod datacenters;

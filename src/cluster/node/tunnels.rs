@@ -134,10 +134,11 @@ impl Tunnels {
             keeper: Keeper::new(core.tasks.clone(), files.clone(), logs.clone(), pool.clone()),
             files,
             logs,
-            pool,
+            pool: pool.clone(),
             links: Mutex::default(),
         }));
         if config.docker.register {
+            super::broken_link::start(local, core, pool);
             let remote = options::remote(local);
             let options = ServerClientOptions {
                 number: remote.number,

@@ -253,8 +253,12 @@ fn with_deployed_modes(
         let Some(old) = stored.and_then(|raw| Template::decode(&raw.0).ok()) else { continue };
 
         let mut template = definition.template.clone();
-        let deployed =
-            Deployed { service, template: &old, is_working: working.contains(name.as_str()) };
+        let deployed = Deployed {
+            service,
+            template: &old,
+            home: &project.home,
+            is_working: working.contains(name.as_str()),
+        };
         let paths = checkouts::keep_deployed(&mut template, &definition.service, deployed, targets);
         if !paths.is_empty() {
             kept_modes.insert(name.clone(), paths);

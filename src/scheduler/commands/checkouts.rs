@@ -24,6 +24,8 @@ const UMASK_BITS: u32 = 0o066;
 pub(super) struct Deployed<'a> {
     pub(super) service: &'a Service,
     pub(super) template: &'a Template,
+    /// The project's home host.
+    pub(super) home: &'a str,
     /// Whether a copy works, so that a host has its large paths.
     pub(super) is_working: bool,
 }
@@ -73,6 +75,16 @@ pub(super) fn keep_deployed(
                 named.insert(new.name.clone());
             }
             entry.clone_from(old);
+        }
+
+        // After a failover, the project's folder is no longer on its home host. That alone is no change of the service.
+        let has_moved =
+            old.original.as_ref().is_some_and(|original| original.host != deployed.home);
+        if has_moved
+            && new.original.is_none()
+            && (&new.entries, &new.tree) == (&old.entries, &old.tree)
+        {
+            new.original.clone_from(&old.original);
         }
     }
     named

@@ -10,6 +10,7 @@
 //! | `runtime` | the [`Runtime`], which is all that the loop needs of an Engine |
 //! | `docker`, `simulated` | its two implementations |
 //! | `standby` | keeps a project's data on a second host, and fences the project |
+//! | `leases` | for how long the kernel lets the traffic of fenced containers pass |
 //! | `candidates` | which containers may be primaries |
 //! | [`ingress`] | the proxy of an entry host |
 //! | [`volumes`] | packs and unpacks the data of volumes; it is part of [`host_data`], like files and saved logs |
@@ -26,6 +27,7 @@ mod agent;
 mod candidates;
 mod docker;
 pub mod ingress;
+mod leases;
 mod runtime;
 #[cfg(any(test, feature = "sim"))]
 pub mod simulated;
@@ -38,6 +40,7 @@ pub use docker::{Boot, Docker, DockerOptions, StorePorts, StoreUser, connect_to_
 pub use host_data::files::FileKeeper;
 pub use host_data::saved_logs::LogKeeper;
 pub use host_data::volumes;
+pub use leases::{Lease, Leases};
 pub use runtime::{
     Container, Containers, Creation, Disk, Disks, FoundDisks, FoundVolume, Guarded, Inventory,
     ReplacedContainer, Runtime, RuntimeError, Volumes,

@@ -275,6 +275,13 @@ pub trait Runtime: Send + Sync + 'static {
         std::future::pending()
     }
 
+    /// Gives the running containers their leases. Returns the projects in which one with data in a standby has none, or `None` if that is
+    /// unknown. This works while the engine is away.
+    fn lease_traffic(
+        &self,
+        leases: &crate::Leases,
+    ) -> impl Future<Output = Option<BTreeSet<String>>> + Send;
+
     /// Says which containers may become primaries. Before the first call, and after one with `None`, no other copy does.
     fn set_candidates(&self, _candidates: Option<Candidates>) {}
 

@@ -141,7 +141,10 @@ impl Checker<'_> {
             let needed = SINGLETON_DELAY + Duration::from_secs(old.spec.stop_seconds.into());
             let has_stopped = state.down_for.get(host).is_some_and(|duration| *duration >= needed);
             let may_run = old.spec.is_singleton && (!has_stopped || state.is_unattended(host));
-            require(!may_run || is_replaced, "a singleton could run twice")?;
+            let record = state.standby(&self.plan.project);
+            let has_lost_data =
+                old.spec.uses_standby && record.is_some_and(|record| record.active.name != host);
+            require(!may_run || is_replaced || has_lost_data, "a singleton could run twice")?;
         }
         let Some(service) = self.project.services.get(&old.service) else { return Ok(()) };
         let is_wanted = !self.project.is_ending

@@ -469,6 +469,9 @@ pub struct FleetView {
     /// Those of these projects whose standby host is up and not late.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub recent_standbys: BTreeSet<String>,
+    /// Those whose active host has no agent, while a machine answers at its address. Only its removal allows a failover.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub blocked_standbys: BTreeSet<String>,
     /// Whether the packets of containers are encrypted between hosts.
     pub is_traffic_encrypted: bool,
     /// The networks of the cluster, each with the project that its label names.

@@ -24,7 +24,8 @@ services:
     volumes: ['rows:/data']
   files:
     image: box:1
-    command: sleep 1000
+    command: httpd -f -h /uploads
+    ports: ['8080:80']
     init: true
     restart: always
     volumes: ['./uploads:/uploads', /cache]
@@ -177,9 +178,15 @@ impl<'a> Story<'a> {
         assert!(running(&[self.app.host], "db").is_empty());
         self.assert_stored(&self.written());
         self.assert_files("standby");
+
+        let at_old_address =
+            format!("curl -fsm 2 --noproxy '*' http://{}:8080/note", self.app.host.address());
+        self.hosts[1].wait_for_text(&at_old_address, "standby", seconds(30));
+        // The pool's file takes only a little of the disk, but a service can reserve more at once.
+        self.app.shell("compose exec -T files sh -c 'fallocate -l 2G /cache/room; rm /cache/room'");
     }
 
-    /// Returns the host that has lost its power.
+    /// The agent dies first, so only the kernel keeps clients from the old containers. Returns the host that has lost its power.
     fn cut_the_power(&self) -> &'a Host {
         let victim = self.active();
         self.await_standby("h[23]");
@@ -190,10 +197,15 @@ impl<'a> Story<'a> {
             self.await_rows();
         }
 
+        let ask_old = "docker exec app-files-1 timeout 1 ping -c 1 $(docker exec app-files-1 ip route | awk '/default/ {print $3}')";
+        victim.run(ask_old);
+
         let began = Instant::now();
-        victim.power_off();
+        victim.kill_agent();
         self.await_rows();
         report_time("until writes work without the active host", began.elapsed(), seconds(40));
+        victim.run(&format!("docker exec app-files-1 true && ! {ask_old}"));
+        victim.power_off();
 
         self.assert_stored(&old_enough);
         self.assert_files("moved");

@@ -4,10 +4,12 @@
 
 use std::ffi::{CStr, CString};
 use std::io;
+use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use netlink_bindings::nftables::PushExprListAttrs;
 
-use super::rule::{Family, Step, encode};
+use super::rule::{Family, IPV4, Step, encode};
 use super::table::Hook;
 use crate::netlink::{CREATE, Connection, bytes_at, find, nest, put, request};
 
@@ -26,6 +28,7 @@ const GET_GENERATION: u16 = 16;
 /// What the content of each request begins with: the family `inet`.
 const INET: [u8; 4] = [1, 0, 0, 0];
 const IS_MAP: u32 = 8;
+const HAS_TIMEOUTS: u32 = 16;
 const JUMP: i32 = -3;
 /// How many elements one request has. Its list can have 64 KiB, and an element takes up to 100 bytes.
 const ELEMENTS_MAX: usize = 600;
@@ -118,10 +121,37 @@ impl Edit {
         if let Some((kind, length)) = value.map(Shape::describe) {
             numbers.extend([(3, IS_MAP), (6, kind), (7, length)]);
         }
+        self.add_set_with(name, &numbers);
+    }
+
+    /// Adds a set of addresses that expire.
+    pub(super) fn add_timed_set(&mut self, name: &CStr) {
+        let (kind, length) = Shape::Address(IPV4).describe();
+        self.sets += 1;
+        self.add_set_with(name, &[(3, HAS_TIMEOUTS), (4, kind), (5, length), (10, self.sets)]);
+    }
+
+    /// Empties such a set, and gives it one address for this time.
+    pub(super) fn replace_timed(&mut self, set: &CStr, key: Ipv4Addr, time: Duration) {
+        self.add(DELETE_ELEMENTS, 0, |message| put(message, 2, set.to_bytes_with_nul()));
+        // The kernel takes 0 for no timeout.
+        let Ok(millis @ 1..) = u64::try_from(time.as_millis()) else { return };
+        self.add(NEW_ELEMENTS, CREATE, |message| {
+            put(message, 2, set.to_bytes_with_nul());
+            nest(message, 3, |list| {
+                nest(list, 1, |element| {
+                    nest(element, 1, |to| put(to, 1, &key.octets()));
+                    put(element, 4, &millis.to_be_bytes());
+                });
+            });
+        });
+    }
+
+    fn add_set_with(&mut self, name: &CStr, numbers: &[(u16, u32)]) {
         self.add(NEW_SET, CREATE, |message| {
             put(message, 2, name.to_bytes_with_nul());
             for (attribute, number) in numbers {
-                put(message, attribute, &number.to_be_bytes());
+                put(message, *attribute, &number.to_be_bytes());
             }
         });
     }

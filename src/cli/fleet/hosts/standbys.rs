@@ -78,7 +78,9 @@ pub(super) async fn vacate(
     console: &mut Console<'_>,
 ) -> Result<()> {
     let Some(view) = hosts.hosts.get(host).filter(|view| view.is_up) else {
-        return check_failed_over(hosts, host);
+        let mut others = hosts.clone();
+        others.standbys.retain(|project, _| !hosts.blocked_standbys.contains(project));
+        return check_failed_over(&others, host);
     };
     let moves = StandbyMove::all_from(host, hosts);
     if moves.is_empty() {

@@ -124,6 +124,13 @@ impl Reboot {
         let expected =
             Expectation { known_problems: Some(before.problems), ..Expectation::default() };
         let mut turns = Turns { logins, waiter, expected, unready: BTreeSet::new() };
+        // A project then moves to a host that has had its turn, and so only once.
+        let mut active = BTreeSet::new();
+        for Member { name, .. } in &chosen {
+            active.extend(turns.settings(name).await?.unmoved_project().map(|_| name.clone()));
+        }
+        chosen.sort_by_key(|member| active.contains(&member.name));
+
         let mut plans = Vec::new();
         for member in &chosen {
             plans.push(turns.plan(member, before.members.len()).await?);

@@ -253,6 +253,7 @@ impl Facts<'_> {
 fn is_entrance(host: &str, (service, record): (&str, &PortRecord), own: &[OwnCopy]) -> bool {
     let mut replicas = own.iter().filter(|replica| replica.service == service);
     record.host.as_ref().is_none_or(|chosen| chosen == host)
+        || record.former_hosts.contains(host)
         || replicas.any(|replica| record.is_balanced || replica.role.is_some())
 }
 
@@ -566,7 +567,7 @@ mod tests {
             (true, Some(Leaving), [(Leaving, false), (Leaving, false)], ""),
             (true, None, [(Ready, false), (Ready, false)], "2 3"),
         ] {
-            let wanted = PortRecord { ports: [PORT].into(), host: None, is_balanced };
+            let wanted = PortRecord { ports: [PORT].into(), is_balanced, ..PortRecord::default() };
             let offers = (2..=3).zip(others).map(|(last, (state, is_silent))| {
                 let address = [10, 0, 0, last].into();
                 (OfferRecord { address, state, ..offer(Bindings::default()) }, is_silent)
@@ -596,8 +597,12 @@ mod tests {
             ("other", true, "shop:web", true),
             ("other", true, "blog:www", false),
         ] {
-            let record =
-                PortRecord { ports: [PORT].into(), host: Some("home".to_owned()), is_balanced };
+            let record = PortRecord {
+                ports: [PORT].into(),
+                host: Some("home".to_owned()),
+                is_balanced,
+                ..PortRecord::default()
+            };
             let own = [copy(replica_of, Some(Ready))];
             let found = is_entrance(host, ("shop:web", &record), &own);
             assert_eq!(found, expected, "{host} {is_balanced} {replica_of}");

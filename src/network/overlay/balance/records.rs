@@ -62,6 +62,9 @@ pub struct PortRecord {
     pub ports: BTreeSet<HostPort>,
     /// The host that has them; `None` for every host.
     pub host: Option<String>,
+    /// The hosts that have had them, and keep them for their clients.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_hosts: BTreeSet<String>,
     /// Whether a host with a ready replica forwards a share of the connections too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_balanced: bool,

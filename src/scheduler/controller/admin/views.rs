@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use client::{Raw, Stored};
 use fleet_types::api::{FleetView, HostView, ProjectView};
 use fleet_types::saved_logs::LogSources;
+use fleet_types::standby::{Condition, condition};
 use fleet_types::{PROBLEMS_MAX, Problem, Standing, State, Summary, keys};
 
 use super::unreachable::unreachable;
@@ -109,6 +110,12 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
         volumes: volumes.collect(),
         data_homes: state.data_homes.clone(),
         is_confined: false,
+        blocked_standbys: state
+            .standbys
+            .keys()
+            .filter(|name| is_blocked(state, name))
+            .cloned()
+            .collect(),
         recent_standbys: state
             .standbys
             .keys()
@@ -116,6 +123,10 @@ pub(crate) fn fleet(state: &State, server: &str) -> FleetView {
             .cloned()
             .collect(),
     }
+}
+
+fn is_blocked(state: &State, project: &str) -> bool {
+    matches!(condition(state, project), Some(Condition::StillRuns { host }) if !state.live.contains(&host))
 }
 
 fn is_recent(state: &State, project: &str) -> bool {

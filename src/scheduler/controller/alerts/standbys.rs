@@ -67,7 +67,9 @@ fn alert_for(condition: &Condition) -> Option<(Kind, Duration)> {
             (Kind::StandbyMissing, RISK_HOLD)
         }
         Condition::Late { .. } => (Kind::StandbyLate, RISK_HOLD),
-        Condition::Failed { .. } | Condition::HostError { .. } => (Kind::StandbyFailed, ERROR_HOLD),
+        Condition::Failed { .. } | Condition::HostError { .. } | Condition::HandingOver { .. } => {
+            (Kind::StandbyFailed, ERROR_HOLD)
+        }
         Condition::AwaitsCommand { .. } | Condition::NoSnapshot { .. } => {
             (Kind::FailoverNeeded, COMMAND_HOLD)
         }

@@ -24,7 +24,7 @@ pub(super) struct Addresses {
 #[derive(PartialEq, Eq)]
 struct Source {
     version: Index,
-    /// For each service, whether the home host has its ports. That changes with the host's labels and role.
+    /// For each service, whether the home host and the former ones have its ports. That changes with their labels and roles.
     are_open_at_home: Vec<bool>,
 }
 
@@ -32,11 +32,14 @@ impl Source {
     /// `None` if there is no such project.
     fn of(mirror: &Mirror, name: &str) -> Option<Self> {
         let project = mirror.state.projects.get(name)?;
-        let services = project.services.values();
+        let (services, homes) =
+            (project.services.values(), project.former_homes.iter().chain([&project.home]));
         Some(Self {
             version: mirror.version(&format!("{}{name}", keys::PROJECT)),
             are_open_at_home: services
-                .map(|service| mirror.state.keeps_ports_open(&project.home, project, service))
+                .flat_map(|service| {
+                    homes.clone().map(|host| mirror.state.keeps_ports_open(host, project, service))
+                })
                 .collect(),
         })
     }
@@ -120,7 +123,10 @@ fn wanted(state: &State) -> WantedServices {
                     Some(PortRecord::NO_HOST.to_owned())
                 };
                 let ports = reach.ports.clone();
-                let record = PortRecord { ports, host, is_balanced: reach.balances_ports };
+                let mut former_hosts = project.former_homes.clone();
+                former_hosts.retain(|former| state.keeps_ports_open(former, project, service));
+                let record =
+                    PortRecord { ports, host, former_hosts, is_balanced: reach.balances_ports };
                 wanted.ports.insert(id, record);
             }
         }
@@ -134,6 +140,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_former_home_host_keeps_a_port_if_the_service_may_run_there() {
+        let not_h2 = json!({"attribute": "hostname", "is_equal": false, "value": "h2"});
+        let db =
+            json!({"reach": {"ports": [["tcp", 5432]]}, "placement": {"constraints": [not_h2]}});
+        let project = json!({"home": "h3", "former_homes": ["h1", "h2"], "services": {"db": db}});
+        let mut state = State::default();
+        state.hosts.extend(["h1", "h2", "h3"].map(|name| (name.to_owned(), Host::default())));
+        state.projects.insert("p".to_owned(), serde_json::from_value(project).unwrap());
+
+        let record = wanted(&state).ports.into_values().next().unwrap();
+        assert_eq!(Vec::from_iter(record.former_hosts), ["h1"]);
+    }
 
     #[test]
     fn the_home_host_has_a_port_only_if_the_service_may_run_there() {

@@ -354,7 +354,7 @@ impl<'a> Term<'a> {
                 super::standbys::log(state, project, &step);
                 dirty.remove(project);
                 steps.push((project.clone(), step));
-            } else if planner::standby::waits_for_time(state, record) {
+            } else if planner::standby::waits_for_time(state, project, record) {
                 self.timed.insert(project.clone());
             }
         }

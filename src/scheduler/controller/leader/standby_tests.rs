@@ -3,12 +3,12 @@
 use client::Raw;
 use fleet_types::api::{Change, Deployment};
 use fleet_types::standby::{
-    Condition, Contact, ConversionStep, Manual, Part, Rule, SnapshotId, Standby, StandbyReport,
-    Support, SwitchStep, condition,
+    Condition, Contact, ConversionStep, Gap, Inability, Manual, Part, Rule, SnapshotId, Standby,
+    StandbyReport, Support, SwitchStep, condition,
 };
 use fleet_types::template::NamedVolume;
 use fleet_types::volumes::{AnonymousVolume, Intent, Kind, Luggage, VolumeChange};
-use fleet_types::{Project, Standing, Wanted};
+use fleet_types::{Feature, Project, Standing, Wanted};
 use serde_json::json;
 
 use fleet_commands::Given;
@@ -141,6 +141,7 @@ impl Case {
             (report.id, report.revision) = (record.id, record.revision);
             if host == record.active.name {
                 report.is_candidate_recent = true;
+                report.closed_for = record.switch.as_ref().map(|switch| switch.id);
                 report.flushed = record.switch.as_ref().and_then(|switch| {
                     (switch.step == SwitchStep::Flushing && self.flushes)
                         .then_some((switch.id, snapshot))
@@ -687,12 +688,115 @@ fn a_move_that_a_command_waits_for_says_what_blocks_it() {
 }
 
 #[test]
-fn no_command_fails_over_from_a_host_that_has_only_lost_its_engine() {
-    let mut case = Case::with(Rule::default());
-    case.fleet.state.hosts.get_mut("h1").unwrap().problem = Some("no Engine".to_owned());
-    case.report("h2").contact = Contact::Gone;
+fn a_host_without_its_engine_hands_over_and_loses_nothing() {
+    for (seconds, active) in [(59, "h1"), (60, "h2")] {
+        let mut case = Case::with(Rule::default());
+        case.report("h1").live_epoch = Some(1);
+        let state = &mut case.fleet.state;
+        state.hosts.get_mut("h1").unwrap().problem = Some("no Engine".to_owned());
+        state.down_for.insert("h1".to_owned(), std::time::Duration::from_secs(seconds));
+        assert!(matches!(case.condition(), Condition::HandingOver { .. }));
 
-    assert_eq!(case.condition(), Condition::StillRuns { host: "h1".to_owned() });
+        case.settle();
+        assert_eq!((&*case.record().active.name, &case.record().failover), (active, &None));
+    }
+}
+
+#[test]
+fn a_host_without_the_newest_data_hands_over_as_far_as_the_rule_allows() {
+    for (rule, inability, needs_command) in [
+        (Rule::default(), Inability::Older, false),
+        (Rule::default(), Inability::Failed, true),
+        (automatic(), Inability::Failed, false),
+        (automatic(), Inability::Failing, true),
+    ] {
+        let mut case = Case::with(rule);
+        (case.flushes, case.report("h1").inability) = (false, Some(inability));
+        case.settle();
+        assert_eq!(case.record().active.name == "h1", needs_command, "{inability:?}");
+
+        if needs_command {
+            case.send(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap();
+        }
+        assert!(case.roles().ends_with(": h2 h2 h2"), "{inability:?}: {}", case.roles());
+        assert_eq!(case.record().failover.as_ref().unwrap().was_confirmed, needs_command);
+    }
+}
+
+#[test]
+fn a_host_that_answers_is_replaced_once_its_lease_in_the_kernel_has_ended() {
+    for (contact, has_lease_ended, is_away, active) in [
+        (Contact::Answering, true, false, "h2"),
+        (Contact::Unattended, true, false, "h2"),
+        (Contact::Answering, false, false, "h1"),
+        (Contact::Answering, true, true, "h1"),
+    ] {
+        let mut case = Case::with(automatic());
+        case.report("h2").has_lease_ended = has_lease_ended;
+        case.fleet.state.hosts.get_mut("h1").unwrap().is_away = is_away;
+        case.lose("h1", 600, contact);
+        assert_eq!(case.record().active.name, active, "{contact:?}, {has_lease_ended}, {is_away}");
+    }
+}
+
+#[test]
+fn a_removed_host_is_replaced_although_another_machine_answers_at_its_address() {
+    let mut case = Case::with(automatic());
+    case.fleet.state.hosts.get_mut("h1").unwrap().id = "second".to_owned();
+    case.report("h2").contact = Contact::Answering;
+    case.submit(&Change::Failover { epoch: 1, is_confirmed: true }).unwrap();
+    let step = standby::step(&case.fleet.state, "p", &Facts::default()).unwrap();
+    assert_eq!(step.record.unwrap().active.name, "h2");
+}
+
+#[test]
+fn the_brake_for_mass_failures_does_not_hold_a_fenced_takeover() {
+    let mut case = Case::with(automatic());
+    case.report("h2").contact = Contact::Gone;
+    case.fleet.cut(&["h1", "h3"], 60);
+    case.settle();
+    case.fleet.cut(&["h1", "h3"], 61);
+    case.settle();
+    assert_eq!(case.roles(), "h2 none: h2 h2 h2");
+}
+
+#[test]
+fn a_standby_host_with_other_data_at_a_path_is_not_ready() {
+    let mut case = Case::with(automatic());
+    case.report("h2").present_paths = ["/srv/p/uploads".to_owned()].into();
+    assert!(case.condition().to_string().contains("other data at /srv/p/uploads"));
+
+    case.lose("h1", 600, Contact::Gone);
+    assert!(matches!(
+        case.condition(),
+        Condition::AwaitsCommand { why: Manual::OccupiedPath(_), .. }
+    ));
+}
+
+#[test]
+fn a_damaged_active_host_moves_the_project_after_the_standby_has_read_its_copy() {
+    let mut case = Case::with(automatic());
+    case.fleet.state.hosts.get_mut("h2").unwrap().agent_version = Feature::SafeDefaults.version();
+    case.report("h1").is_damaged = true;
+    case.settle();
+    assert_eq!(case.roles(), "h1 h2: h1 h1 h1");
+
+    case.report("h2").scrubbed = Some(case.record().scrub.unwrap());
+    case.settle();
+    assert_eq!(case.roles(), "h2 h1: h2 h2 h2");
+    assert_eq!(Vec::from_iter(&case.fleet.state.projects["p"].former_homes), ["h1"]);
+}
+
+#[test]
+fn the_record_takes_in_the_gap_of_an_active_host() {
+    let mut case = Case::with(automatic());
+    let id = |at_ms| SnapshotId { epoch: 1, at_ms };
+    case.report("h1").gap = Some(Gap { after: id(10), before: id(20) });
+    case.settle();
+    assert_eq!(
+        [10, 15, 20].map(|at_ms| case.record().has_left_out(id(at_ms))),
+        [false, true, false]
+    );
 }
 
 #[test]

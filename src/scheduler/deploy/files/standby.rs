@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use engines::files::Place;
-use fleet_types::standby::Part;
+use fleet_types::standby::Standby;
 
 use super::work::Files;
 use crate::translate::{is_kept, relative_name};
@@ -16,12 +16,7 @@ impl Files<'_> {
     /// The paths that the standby keeps.
     pub(super) fn standby_paths(&self) -> BTreeSet<String> {
         let record = self.snapshot.hosts.standbys.get(&self.project.name);
-        let parts = record.into_iter().flat_map(|record| &record.parts);
-        let paths = parts.filter_map(|part| match part {
-            Part::Path(path) => Some(path.clone()),
-            Part::Volume(_) | Part::Anonymous { .. } => None,
-        });
-        paths.collect()
+        record.into_iter().flat_map(Standby::paths).cloned().collect()
     }
 
     /// The place of the project's paths, if the standby keeps one of them.

@@ -15,6 +15,9 @@ pub enum StorageError {
     /// The stream has broken.
     #[error("the connection has failed: {0}")]
     Stream(String),
+    /// A block doesn't match its checksum, or can't be read.
+    #[error("{0}")]
+    Damaged(String),
     /// The disk has no room.
     #[error("{0}")]
     Full(String),
@@ -48,6 +51,8 @@ pub struct Contents {
     pub old_data: BTreeSet<String>,
     /// What [`Storage::save_note`] has last stored.
     pub note: Vec<u8>,
+    /// The highest version of the stream that it can send and receive. 0 stands for the one that all hosts know.
+    pub stream_version: u32,
 }
 
 type Answer<'a, T = ()> = BoxFuture<'a, Result<T, StorageError>>;
@@ -59,6 +64,9 @@ pub trait Storage: Send + Sync {
     /// Keeps room for the data, and tidies up. It runs for as long as the agent does, and costs nothing without a dataset.
     fn keep(&self) -> BoxFuture<'_, std::convert::Infallible>;
 
+    /// Makes the storage safe for a time without [`Self::keep`].
+    fn rest(&self) -> Answer<'_>;
+
     /// The datasets that are open. This needs no store, so that a restarted agent can fence them.
     fn open_datasets(&self) -> Answer<'_, Vec<Dataset>>;
 
@@ -68,7 +76,7 @@ pub trait Storage: Send + Sync {
     /// Stores a few bytes for the next start of the agent.
     fn save_note<'a>(&'a self, dataset: &'a Dataset, note: Vec<u8>) -> Answer<'a>;
 
-    /// Those of these paths that are a file, or a folder with content.
+    /// Those of these paths that are a file, or a folder with content. The placeholder for closed data is neither.
     fn present_paths<'a>(&'a self, paths: &'a BTreeSet<String>) -> BoxFuture<'a, BTreeSet<String>>;
 
     /// Makes writable data for `epoch` from a snapshot. The host has no other writable data of this dataset.
@@ -95,11 +103,12 @@ pub trait Storage: Send + Sync {
         dataset: &'a Dataset,
         snapshot: SnapshotId,
         parent: Option<SnapshotId>,
+        stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a>;
 
     /// Reads what `send` has written, up to the end of `from`. That fails unless the sender has succeeded. The snapshot is
-    /// among the contents only when it is complete.
+    /// among the contents only when it is complete. It takes the place of one with the same id.
     fn receive<'a>(
         &'a self,
         dataset: &'a Dataset,

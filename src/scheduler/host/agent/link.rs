@@ -19,6 +19,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::leasing::{keep_leases, lift_leases};
 use super::reconcile::Reconciler;
 use crate::Candidates;
 use crate::Docker;
@@ -140,6 +141,7 @@ impl HostAgent {
             never = Box::pin(runtime.check_roles()) => match never {},
             never = Box::pin(runtime.keep_left_behind()) => match never {},
             never = pass_on_candidates(&*runtime, desired.subscribe()) => match never {},
+            never = Box::pin(keep_leases(&*runtime, &standby, desired.subscribe())) => match never {},
             never = &mut standby_work => match never {},
             () = Box::pin(leave) => {}
         }
@@ -147,7 +149,9 @@ impl HostAgent {
         // No standby takes over automatically from a host that is recorded as away.
         let host = observed.borrow().host.clone().unwrap_or_default();
         let farewell = async {
-            if !has_lease || !self.record_stop(&*runtime, host).await {
+            let is_recorded = has_lease && self.record_stop(&*runtime, host).await;
+            lift_leases(&*runtime, &standby, is_recorded).await;
+            if !is_recorded {
                 standby.fence_if_cut_off().await;
             }
         };

@@ -31,6 +31,7 @@ mod hold_tests;
 mod holds;
 mod images;
 mod last_lines;
+mod leasing;
 mod link;
 mod projects;
 mod reconcile;

@@ -32,6 +32,7 @@ mod former;
 mod hooks;
 mod interruptions;
 mod inventory;
+mod leases;
 mod leave;
 mod left_behind;
 mod logs;

@@ -114,6 +114,7 @@ pub struct Docker {
     sweeper: tokio::sync::Mutex<Sweeper>,
     /// Locked while the notes of content that is left behind are written or acted on.
     pub(super) leaving_behind: tokio::sync::Mutex<()>,
+    pub(super) leased: tokio::sync::Mutex<super::leases::Leased>,
 }
 
 impl Docker {
@@ -130,6 +131,7 @@ impl Docker {
             meter,
             sweeper,
             leaving_behind: tokio::sync::Mutex::default(),
+            leased: tokio::sync::Mutex::default(),
         }
     }
 
@@ -346,6 +348,10 @@ impl Runtime for Docker {
 
     async fn look_at(&self, paths: BTreeSet<String>) -> FoundDisks {
         tokio::task::spawn_blocking(move || disks::look_at(paths)).await.unwrap_or_default()
+    }
+
+    async fn lease_traffic(&self, leases: &crate::Leases) -> Option<BTreeSet<String>> {
+        self.apply_leases(leases).await
     }
 
     fn remembered_guarded(&self) -> Guarded {

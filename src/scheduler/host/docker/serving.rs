@@ -42,6 +42,10 @@ pub(super) struct Wiring {
     is_published: bool,
     /// Whether it is in the network namespace of the host or of another container.
     pub(super) is_guest: bool,
+    /// The path of its network namespace, if all of its packets pass there, and no others.
+    pub(super) own_sandbox: Option<PathBuf>,
+    /// The ids of its networks.
+    pub(super) networks: Vec<String>,
     /// Whether its runtime has a kernel of its own, so that this host doesn't see its sockets.
     has_own_kernel: bool,
     /// If its health check begins early: when the first one would have run. Until then it has to listen too,
@@ -67,6 +71,8 @@ impl Wiring {
         let runtime = host.and_then(|config| config.runtime.as_deref()).unwrap_or_default();
         let (ports, bindings) = super::bindings::read(found);
         let endpoints = network.iter().flat_map(|settings| settings.networks.iter().flatten());
+        let networks =
+            endpoints.clone().filter_map(|(_, endpoint)| endpoint.network_id.clone()).collect();
         let endpoints = endpoints.filter_map(|(_, endpoint)| endpoint.endpoint_id.clone());
         let sandbox = network
             .and_then(|settings| settings.sandbox_key.as_ref())
@@ -80,14 +86,18 @@ impl Wiring {
             ports,
         };
         let process = found.state.as_ref().and_then(|state| state.pid).unwrap_or_default();
+        let is_guest = mode == "host" || mode.starts_with("container:");
+        let has_own_kernel = OWN_KERNELS.iter().any(|name| runtime.contains(name));
         Self {
+            own_sandbox: copy.sandbox.clone().filter(|_| !is_guest && !has_own_kernel),
             copy: (text(labels::COMPOSE_ONE_OFF) != "True").then_some(copy),
             bindings,
             sockets: format!("/proc/{process}/net").into(),
             declared,
             is_published,
-            is_guest: mode == "host" || mode.starts_with("container:"),
-            has_own_kernel: OWN_KERNELS.iter().any(|name| runtime.contains(name)),
+            is_guest,
+            networks,
+            has_own_kernel,
             early_until: text(labels::EARLY_CHECK).parse().ok().map(Duration::from_millis),
             proxied_ports: found.config.as_ref().and_then(proxied_ports),
         }

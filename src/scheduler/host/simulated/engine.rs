@@ -201,6 +201,13 @@ impl Runtime for Engine {
         })
     }
 
+    fn lease_traffic(
+        &self,
+        leases: &crate::Leases,
+    ) -> impl Future<Output = Option<BTreeSet<String>>> + Send {
+        std::future::ready(Some(self.machine.lock().lease_traffic(leases)))
+    }
+
     fn volumes(&self) -> Arc<Volumes> {
         let machine = self.machine.lock();
         let all = machine.volumes.by_name.iter().map(|(name, volume)| {

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use super::pool::{Files, Pool};
 use super::program::Program;
 use super::volumes::{ANONYMOUS, Volume, Volumes, Write};
-use crate::Candidates;
 use crate::runtime::{
     Container, Containers, Creation, FoundDisks, Guarded, RuntimeError, by_project,
 };
+use crate::{Candidates, Lease, Leases};
 
 /// The exit code of a container that a power cut has ended.
 const FOUND_DEAD: i64 = 255;
@@ -44,6 +44,8 @@ pub struct Run {
     pub started: Instant,
     /// When it became healthy.
     pub healthy: Option<Instant>,
+    /// When the last lease for its traffic ends or has ended; `None` if it has none.
+    pub leased_until: Option<Instant>,
     /// When it ended, and its exit code.
     pub ended: Option<(Instant, i64)>,
 }
@@ -339,10 +341,32 @@ impl Machine {
         self.held.values().any(|held| held.run.is_some() && held.dataset.as_ref() == Some(dataset))
     }
 
-    /// Adds a client's write to each part of each running container, and returns these parts.
-    pub(super) fn write(&mut self, number: u32) -> BTreeSet<Part> {
+    /// See [`Runtime::lease_traffic`](crate::Runtime::lease_traffic).
+    pub(super) fn lease_traffic(&mut self, leases: &Leases) -> BTreeSet<String> {
+        let mut unleased = BTreeSet::new();
+        for held in self.held.values() {
+            let Some(run) = held.run.map(|run| &mut self.runs[run]) else { continue };
+            match leases.of(
+                &held.container.project,
+                &held.container.instance,
+                held.dataset.is_some(),
+            ) {
+                Some(Lease::Until(end)) => run.leased_until = Some(end),
+                Some(Lease::Lifted) => run.leased_until = None,
+                None => {}
+            }
+            if held.dataset.is_some() && run.leased_until.is_none() {
+                unleased.insert(held.container.project.clone());
+            }
+        }
+        unleased
+    }
+
+    /// Adds a client's write to each part of each container that it reaches, and returns these parts.
+    pub(super) fn write(&mut self, number: u32, now: Instant) -> BTreeSet<Part> {
         let mut written = BTreeSet::new();
-        for held in self.held.values().filter(|held| held.run.is_some()) {
+        let is_reached = |run: usize| self.runs[run].leased_until.is_none_or(|end| now < end);
+        for held in self.held.values().filter(|held| held.run.is_some_and(is_reached)) {
             for part in held.program.parts() {
                 let mounted = held.dataset.as_ref();
                 if let Some(writes) = self.pool.writes(&mut self.volumes, mounted, &part) {
@@ -427,9 +451,14 @@ impl Machine {
         {
             if held.program.name == program {
                 self.ordered.remove(&held.container.report.id);
+                let leased_until = held.run.and_then(|run| self.runs[run].leased_until);
                 held.end(&mut self.runs, &mut self.volumes, (now, 1));
                 if held.is_restarted_by_engine(&self.pool) {
                     held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
+                    // A real restart needs the agent, which then gives the container a lease.
+                    if let Some(run) = self.runs.last_mut() {
+                        run.leased_until = leased_until;
+                    }
                 }
             }
         }
@@ -500,6 +529,7 @@ impl Held {
             files: files.collect(),
             started: now,
             healthy: None,
+            leased_until: None,
             ended: None,
         });
     }

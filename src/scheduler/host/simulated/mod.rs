@@ -21,5 +21,5 @@ pub use keeper::Keeper;
 pub use machine::{DiskImage, Run};
 pub use pool::Files;
 pub use program::Program;
-pub use storage::{Disk, DiskFaults};
+pub use storage::{Disk, DiskFaults, PoolImage};
 pub use volumes::{Rows, Write};

@@ -19,14 +19,16 @@ pub(super) fn failure<T>(why: &str) -> Result<T> {
 }
 
 /// The writable data of a dataset.
+#[derive(Clone)]
 pub(super) struct Live {
     pub epoch: u64,
     pub files: Files,
 }
 
 /// What the host has of one dataset.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Shelf {
+    pub is_damaged: bool,
     pub live: Option<Live>,
     pub snapshots: BTreeMap<SnapshotId, Files>,
     pub note: Vec<u8>,
@@ -94,6 +96,7 @@ impl Pool {
             snapshots: shelf.snapshots.keys().copied().collect(),
             old_data: shelf.old_data.keys().cloned().collect(),
             note: shelf.note.clone(),
+            stream_version: 0,
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A call is a series of steps that take time, so a power cut or the end of the agent can come between any two.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::engine::Engine;
 use super::machine::Machine;
-use super::pool::{Files, Live, failure};
+use super::pool::{Files, Live, Shelf, failure};
 
 /// The number of steps in which a whole snapshot is sent. A difference takes two.
 const WHOLE_STEPS: usize = 8;
@@ -40,6 +40,10 @@ pub struct DiskFaults {
     /// Until then, sending and copying fail halfway.
     pub fails_until: Option<Instant>,
 }
+
+/// See [`Disk::image`].
+#[derive(Default)]
+pub struct PoolImage(BTreeMap<Dataset, Shelf>);
 
 fn lasts(until: Option<Instant>) -> bool {
     until.is_some_and(|until| time::now() < until)
@@ -73,13 +77,38 @@ impl Disk {
 
     /// Lets a client write to each part of each running container. Returns the parts that have stored the write.
     pub fn write(&self, number: u32) -> BTreeSet<Part> {
-        self.engine.settled().write(number)
+        self.engine.settled().write(number, time::now())
     }
 
     /// The data that was retired with writes that no other host has continued.
     pub fn old_data(&self) -> Vec<Files> {
         let machine = self.engine.settled();
         machine.pool.shelves.values().flat_map(|shelf| shelf.old_data.values().cloned()).collect()
+    }
+
+    /// An image of all that the host keeps for standbys.
+    pub fn image(&self) -> PoolImage {
+        PoolImage(self.engine.settled().pool.shelves.clone())
+    }
+
+    /// Sets a host without power back to an image. The default one is empty.
+    pub fn set_back(&self, image: PoolImage) {
+        self.engine.settled().pool.shelves = image.0;
+    }
+
+    /// Damages an old block, which all snapshots and the writable data share.
+    pub fn damage(&self) {
+        self.engine
+            .settled()
+            .pool
+            .shelves
+            .values_mut()
+            .for_each(|shelf| shelf.is_damaged = !shelf.snapshots.is_empty());
+    }
+
+    /// Whether that block is still in use.
+    pub fn is_damaged(&self) -> bool {
+        self.engine.settled().pool.shelves.values().any(|shelf| shelf.is_damaged)
     }
 
     /// Changes nothing that the Engine reports.
@@ -161,6 +190,10 @@ impl Storage for Disk {
         Box::pin(std::future::pending())
     }
 
+    fn rest(&self) -> Answer<'_> {
+        Box::pin(self.step(|_| Ok(())))
+    }
+
     fn open_datasets(&self) -> Answer<'_, Vec<Dataset>> {
         Box::pin(self.step(|machine| Ok(machine.pool.gates.values().cloned().collect())))
     }
@@ -178,7 +211,10 @@ impl Storage for Disk {
     }
 
     fn present_paths<'a>(&'a self, paths: &'a BTreeSet<String>) -> BoxFuture<'a, BTreeSet<String>> {
-        Box::pin(std::future::ready(paths.clone()))
+        let machine = self.engine.settled();
+        let has_data =
+            |path: &&String| machine.pool.paths.get(*path).is_some_and(|writes| !writes.is_empty());
+        Box::pin(std::future::ready(paths.iter().filter(has_data).cloned().collect()))
     }
 
     fn promote<'a>(&'a self, dataset: &'a Dataset, from: SnapshotId, epoch: u64) -> Answer<'a> {
@@ -220,9 +256,15 @@ impl Storage for Disk {
         dataset: &'a Dataset,
         snapshot: SnapshotId,
         parent: Option<SnapshotId>,
+        _stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a> {
         Box::pin(async move {
+            if parent.is_none()
+                && self.with_machine(|own| Ok(own.pool.shelf(dataset).is_damaged))?
+            {
+                return Err(StorageError::Damaged("a block is damaged".to_owned()));
+            }
             let changes = self.with_machine(|own| difference(own, dataset, snapshot, parent))?;
             let bytes = serde_json::to_vec(&changes).map_err(|error| broken(&error))?;
 
@@ -255,6 +297,7 @@ impl Storage for Disk {
 
             self.step(|machine| {
                 self.check_room()?;
+                machine.pool.shelf(dataset).is_damaged &= parent.is_some();
                 let mut parent = parent_files(machine, dataset, parent)?;
                 let files = changes.into_iter().map(|(part, changed)| {
                     let writes = &changed ^ &parent.remove(&part).unwrap_or_default();

@@ -13,6 +13,7 @@ use fleet_types::standby::{Machine, SnapshotId};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::descent::Descent;
 use super::problems::{Backoff, Seat, Source};
 use super::state::{State, Taken};
 use super::wire::{
@@ -45,11 +46,19 @@ enum SendError {
     Remote(String),
     #[error("the changes don't apply to its last snapshot, so it gets all the data again: {0}")]
     Mismatch(String),
+    #[error("it has a snapshot that this host's data lacks, and has yet to keep that as old data")]
+    Diverged,
 }
 
 impl SendError {
     fn is_of_link(&self) -> bool {
-        matches!(self, Self::Link(_) | Self::Refused(_) | Self::Local(StorageError::Stream(_)))
+        matches!(
+            self,
+            Self::Link(_)
+                | Self::Refused(_)
+                | Self::Diverged
+                | Self::Local(StorageError::Stream(_))
+        )
     }
 }
 
@@ -108,7 +117,9 @@ impl Worker {
             }
             let demand = self.change(State::demand_snapshot);
             self.until(|state| {
-                !state.has_data() || !state.reaches_standby() || state.delivered(demand).is_some()
+                !state.has_valid_data()
+                    || !state.reaches_standby()
+                    || state.delivered(demand).is_some()
             })
             .await;
         };
@@ -160,7 +171,11 @@ impl Worker {
             wire::within(wire::MESSAGE_MAX, self.peers.connect(&target.machine)).await?;
         wire::send(&mut stream, &hello).await?;
         let welcome: Welcome = wire::receive(&mut stream, wire::MESSAGE_MAX).await?;
-        Ok((stream, welcome?))
+        let theirs = welcome?;
+        if target.seat == Seat::Standby {
+            self.change(|state| state.compare(&theirs, time::wall_millis()));
+        }
+        Ok((stream, theirs))
     }
 
     async fn keep_beating(&self, target: &Target) -> Infallible {
@@ -174,8 +189,13 @@ impl Worker {
     }
 
     async fn beat(&self, target: &Target, backoff: &mut Backoff) -> Result<Infallible, SendError> {
-        let (mut stream, _) = self.connect(target, Purpose::Heartbeats).await?;
+        let (mut stream, theirs) = self.connect(target, Purpose::Heartbeats).await?;
         loop {
+            // The record or the data may have come only after the welcome.
+            if target.seat == Seat::Standby && self.read(|state| state.descent == Descent::Unknown)
+            {
+                self.change(|state| state.compare(&theirs, time::wall_millis()));
+            }
             let heartbeat = self.read(|state| state.heartbeat(target.seat));
             let sent = time::now();
             wire::send(&mut stream, &heartbeat).await?;
@@ -193,11 +213,11 @@ impl Worker {
         let source = Source::Transfer(target.seat);
         let mut attempts = Attempts::default();
         loop {
-            self.until(State::has_data).await;
+            self.until(State::has_valid_data).await;
             let demand = self.read(|state| state.demand);
             let error = tokio::select! {
                 biased;
-                () = self.until(|state| !state.has_data()) => {
+                () = self.until(|state| !state.has_valid_data()) => {
                     self.succeed(source);
                     continue;
                 }
@@ -219,12 +239,16 @@ impl Worker {
         attempts: &mut Attempts,
     ) -> Result<Infallible, SendError> {
         let (mut stream, mut theirs) = self.connect(target, Purpose::Snapshots).await?;
+        if self.read(|state| has_diverged(state, &theirs)) {
+            return Err(SendError::Diverged);
+        }
         loop {
             let (taken, common) = self.take_snapshot(target, &theirs).await?;
             let is_usable = !attempts.needs_whole || common == Some(taken.snapshot);
             let parent = if is_usable { common } else { None };
             let offer = Offer { snapshot: taken.snapshot, parent, as_of_ms: taken.as_of_ms };
-            self.transfer(&mut stream, offer).await?;
+            let version = self.read(|state| stream_version(state, target.seat));
+            self.transfer(&mut stream, offer, version).await?;
 
             theirs = [taken.snapshot].into();
             *attempts = Attempts::default();
@@ -262,7 +286,15 @@ impl Worker {
             let as_of = time::now();
             let as_of_ms = time::wall_millis();
             // The ids grow even if the clock is set back.
-            let last = own.iter().chain(theirs).filter(|known| known.epoch == target.epoch).max();
+            let gaps = self.read(|state| {
+                state.record.as_ref().and_then(|record| record.gaps.last().map(|gap| gap.before))
+            });
+            let last = own
+                .iter()
+                .chain(theirs)
+                .chain(&gaps)
+                .filter(|known| known.epoch == target.epoch)
+                .max();
             let at_ms = as_of_ms.max(last.map_or(0, |last| last.at_ms.saturating_add(1)));
             let id = SnapshotId { epoch: target.epoch, at_ms };
             let snapshot = self.storage.snapshot(&self.dataset, id).await?;
@@ -284,12 +316,17 @@ impl Worker {
         Ok((taken, common))
     }
 
-    async fn transfer(&self, stream: &mut Box<dyn Socket>, offer: Offer) -> Result<(), SendError> {
+    async fn transfer(
+        &self,
+        stream: &mut Box<dyn Socket>,
+        offer: Offer,
+        version: u32,
+    ) -> Result<(), SendError> {
         wire::send(stream, &offer).await?;
         let (mut from, mut to) = tokio::io::split(stream);
         let sending = async {
             if offer.has_data() {
-                self.send_data(offer, &mut to).await?;
+                self.send_data(offer, version, &mut to).await?;
             }
             wire::within(wire::STALL_MAX, pending()).await.map_err(SendError::from)
         };
@@ -305,11 +342,14 @@ impl Worker {
     async fn send_data(
         &self,
         offer: Offer,
+        version: u32,
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), SendError> {
         let (mut writer, mut reader) = tokio::io::duplex(wire::FRAME_BYTES_MAX);
         let read = async {
-            self.storage.send(&self.dataset, offer.snapshot, offer.parent, &mut writer).await?;
+            self.storage
+                .send(&self.dataset, offer.snapshot, offer.parent, version, &mut writer)
+                .await?;
             Ok::<_, SendError>(writer.shutdown().await?)
         };
         let write = async { Ok(wire::send_frames(&mut reader, to, &self.sent_bytes).await?) };
@@ -324,10 +364,27 @@ fn interval(state: &State) -> Duration {
     state.terms.as_ref().map_or(Duration::ZERO, |terms| terms.rule.every())
 }
 
+/// Whether a transfer would replace a snapshot from which the data doesn't descend.
+fn has_diverged(state: &State, theirs: &BTreeSet<SnapshotId>) -> bool {
+    let is_later = theirs.last() > state.snapshots().last()
+        && theirs.last().map(|id| id.epoch) == state.live_epoch();
+    is_later
+        || state
+            .record
+            .as_ref()
+            .is_some_and(|record| theirs.iter().any(|id| record.has_left_out(*id)))
+}
+
+fn stream_version(state: &State, seat: Seat) -> u32 {
+    let own = state.contents.as_ref().map_or(0, |contents| contents.stream_version);
+    own.min(state.stream_versions.get(&seat).copied().unwrap_or(0))
+}
+
 fn note_ack(state: &mut State, target: &Target, sent: (&Heartbeat, Instant), ack: Ack) {
     let (heartbeat, sent_at) = sent;
     state.problems.clear(Source::Link(target.seat));
     state.has_said_goodbye |= target.seat == Seat::Standby && heartbeat.goodbye.is_some();
+    state.stream_versions.insert(target.seat, ack.stream_version);
 
     let counts = state.terms.as_ref().is_some_and(|terms| {
         terms.generation == heartbeat.generation && terms.witness() == Some(&target.machine)
@@ -336,6 +393,7 @@ fn note_ack(state: &mut State, target: &Target, sent: (&Heartbeat, Instant), ack
         state.fence.note_confirmation(sent_at);
         if heartbeat.is_to_standby {
             state.fence.note_disarmed(heartbeat.disarmed);
+            state.may_lift_lease |= heartbeat.goodbye == Some(Goodbye::InUse);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fleet_types::standby::{Contact, SnapshotId};
+use fleet_types::standby::{Contact, SnapshotId, StandbyReport};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -26,6 +26,7 @@ pub(super) struct Facts {
     disarmed: u64,
     is_unattended: bool,
     has_shut_down: bool,
+    has_lease: bool,
     /// This is brought up to date only while the active host is silent, so that no heartbeat costs a write.
     pub newest: Option<(SnapshotId, u64)>,
 }
@@ -81,6 +82,11 @@ impl Monitor {
         facts.disarmed = facts.disarmed.max(heartbeat.disarmed);
         facts.is_unattended = heartbeat.goodbye == Some(Goodbye::InUse);
         facts.has_shut_down = heartbeat.goodbye == Some(Goodbye::Idle);
+        // The containers go on writing, and nothing is sent. The next agent arms with a higher number.
+        if facts.is_unattended {
+            facts.disarmed = facts.disarmed.max(facts.armed);
+        }
+        facts.has_lease = heartbeat.has_lease && !facts.is_unattended;
     }
 
     pub(super) fn note_snapshot(&mut self, snapshot: SnapshotId, as_of_ms: u64) {
@@ -122,29 +128,30 @@ impl Monitor {
         }
     }
 
+    /// Whether the active host's kernel has ended the project's traffic, whatever the probes find.
+    pub(super) fn has_lease_ended(&self, after: Duration, now: Instant) -> bool {
+        self.facts.has_lease && now >= self.heard + after
+    }
+
     /// The time up to which a snapshot has all writes.
     pub(super) fn as_of_ms(&self, snapshot: SnapshotId) -> u64 {
         let known = self.newest.filter(|(newest, _)| *newest == snapshot);
         known.map_or(snapshot.at_ms, |(_, as_of_ms)| as_of_ms)
     }
 
-    /// Must be called before a report with this contact is sent to the store.
-    pub(super) fn note_writing(&mut self, contact: Contact) {
-        self.is_withholding |= allows_takeover(contact);
+    /// Must be called before this report is sent to the store.
+    pub(super) fn note_writing(&mut self, report: &StandbyReport) {
+        self.is_withholding |= report.allows_takeover();
     }
 
-    /// The store has this contact, and no earlier write can replace it.
-    pub(super) fn note_stored(&mut self, contact: Contact) {
-        self.is_withholding = allows_takeover(contact);
+    /// The store has this report, and no earlier write can replace it.
+    pub(super) fn note_stored(&mut self, report: &StandbyReport) {
+        self.is_withholding = report.allows_takeover();
     }
 
     pub(super) fn may_confirm(&self) -> bool {
         !self.is_withholding
     }
-}
-
-fn allows_takeover(contact: Contact) -> bool {
-    matches!(contact, Contact::Gone | Contact::Unattended)
 }
 
 #[cfg(test)]
@@ -164,17 +171,22 @@ mod tests {
                 "beat" => Some(plain),
                 "arm" => Some(Heartbeat { armed: Some(7), ..plain }),
                 "disarm" => Some(Heartbeat { disarmed: 7, ..plain }),
+                "leased" => Some(Heartbeat { has_lease: true, ..plain }),
+                "lifted" => {
+                    Some(Heartbeat { has_lease: true, goodbye: Some(Goodbye::InUse), ..plain })
+                }
                 "ahead" => Some(Heartbeat { generation: 4, ..plain }),
                 "in-use" => Some(Heartbeat { goodbye: Some(Goodbye::InUse), ..plain }),
                 "idle" => Some(Heartbeat { goodbye: Some(Goodbye::Idle), ..plain }),
                 _ => None,
             };
+            let report = StandbyReport { contact, ..StandbyReport::default() };
             match (event, heartbeat) {
                 (_, Some(heartbeat)) => monitor.note_heartbeat(&heartbeat, 3, now),
                 ("answer" | "silence", _) => monitor.note_probe(now, event == "answer", now),
                 ("restart", _) => monitor = Monitor::new(1, Some(monitor.facts), now),
-                ("writing", _) => monitor.note_writing(contact),
-                ("stored", _) => monitor.note_stored(contact),
+                ("writing", _) => monitor.note_writing(&report),
+                ("stored", _) => monitor.note_stored(&report),
                 (other, _) => panic!("{other}"),
             }
             contact = monitor.contact(Duration::from_mins(1), now);
@@ -219,8 +231,24 @@ mod tests {
     }
 
     #[test]
+    fn a_lease_ends_with_the_heartbeats_unless_the_agent_has_lifted_it() {
+        for (script, seconds, expected) in [
+            ("leased@0 answer@3 answer@4", 59, false),
+            ("leased@0 answer@3 answer@4", 60, true),
+            ("leased@0 restart@5", 60, true),
+            ("leased@0 beat@1", 60, false),
+            ("leased@0 lifted@1", 60, false),
+        ] {
+            let (monitor, _) = play(script);
+            let now = monitor.heard + Duration::from_secs(seconds);
+            assert_eq!(monitor.has_lease_ended(Duration::from_mins(1), now), expected, "{script}");
+        }
+    }
+
+    #[test]
     fn a_late_heartbeat_arms_nothing_and_another_generation_is_not_adopted() {
         assert_eq!(play("arm@1 beat@2").0.facts.armed(), Some(7));
+        assert_eq!(play("arm@1 in-use@2 beat@3").0.facts.armed(), None);
         assert_eq!(play("arm@1 disarm@2 arm@3").0.facts.armed(), None);
         assert_eq!(play("beat@1 ahead@2").0.facts.generation, 3);
     }

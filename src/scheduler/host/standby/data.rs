@@ -110,10 +110,17 @@ impl Worker {
 
     async fn carry_out(&self, record: &Arc<Standby>) -> Result<(), DataError> {
         let Some(role) = self.role_in(record) else { return Ok(()) };
-        let paths = if matches!(role, Role::Active | Role::Receiver) {
-            self.storage.present_paths(&record.other_paths).await
-        } else {
-            BTreeSet::new()
+        let paths = match role {
+            Role::Active => self.storage.present_paths(&record.other_paths).await,
+            // A former active host has its own data at these paths until that is closed.
+            Role::Receiver => {
+                let is_closed = self.read(State::is_closed);
+                let of_data = record.paths().filter(|_| is_closed);
+                self.storage
+                    .present_paths(&record.other_paths.iter().chain(of_data).cloned().collect())
+                    .await
+            }
+            Role::Released | Role::Unlisted | Role::Ahead => BTreeSet::new(),
         };
         self.change(|state| state.present_paths = paths);
 
@@ -160,6 +167,9 @@ impl Worker {
             Some(_) if role != Role::Active => return Err(DataError::Unexpected),
             _ => {}
         }
+        if matches!(role, Role::Receiver | Role::Released) {
+            self.keep_left_out(record).await?;
+        }
         match role {
             Role::Active => return self.act(record).await,
             Role::Receiver => self.prepare_to_receive(record).await?,
@@ -205,6 +215,19 @@ impl Worker {
             record.standby.is_none() && self.read(State::role) == Some(Role::Released);
         let kept = record.base.filter(|base| base.epoch == live && !may_be_last);
         self.storage.retire(&self.dataset, kept).await?;
+        Ok(self.refresh().await?)
+    }
+
+    /// Makes old data of a snapshot from which the active host's data doesn't descend.
+    async fn keep_left_out(&self, record: &Standby) -> Result<(), DataError> {
+        let mut left_out = self.read(State::snapshots);
+        left_out.retain(|snapshot| record.has_left_out(*snapshot));
+        let Some(newest) = left_out.last() else { return Ok(()) };
+
+        // No record has the epoch 0, so the next agent retires this data too.
+        self.storage.promote(&self.dataset, *newest, 0).await?;
+        self.delete(left_out).await?;
+        self.storage.retire(&self.dataset, None).await?;
         Ok(self.refresh().await?)
     }
 

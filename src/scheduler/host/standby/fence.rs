@@ -6,6 +6,8 @@ use fleet_types::standby::{Machine, Rule, Standby};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::leases::Lease;
+
 /// What the active host needs of the record to go on without the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -164,6 +166,23 @@ impl Fence {
             Arming::Disarming { until } => alone.min(until),
         })
     }
+
+    /// The lease for the project's traffic; `None` leaves it as it is. Only contact prolongs it, so it also holds for an agent that
+    /// crashes again and again. It lasts long enough for one restart.
+    pub(super) fn lease(&self, terms: &Terms) -> Option<Lease> {
+        if self.deadline(terms).is_none() {
+            return Some(Lease::Lifted);
+        }
+
+        let alone = self.renewed.max(self.confirmed)? + terms.rule.patience() * 2;
+        Some(Lease::Until(match self.arming {
+            Arming::Off => alone,
+            Arming::Armed { as_of } => alone.min(last_write(&terms.rule, as_of)),
+            // Only the last agent knew how far the standby was behind.
+            Arming::Disarming { until } if until == self.grace_until => return None,
+            Arming::Disarming { until } => alone.min(until),
+        }))
+    }
 }
 
 /// When the containers have to begin to stop, so that a failover loses at most `max_loss`.
@@ -186,6 +205,11 @@ mod tests {
     /// Plays `EVENT@SECOND` or `EVENT@SECOND=NUMBER`, and returns the arm number and the deadline in seconds.
     fn play(saved_number: u64, script: &str) -> (Option<u64>, Option<u64>) {
         let start = base::time::now();
+        let (fence, terms) = play_from(start, saved_number, script);
+        (fence.armed(), fence.deadline(&terms).map(|at| (at - start).as_secs()))
+    }
+
+    fn play_from(start: Instant, saved_number: u64, script: &str) -> (Fence, Terms) {
         let mut terms = terms();
         let mut fence = Fence::new(start + terms.rule.patience(), saved_number);
         let mut as_of = None;
@@ -208,7 +232,25 @@ mod tests {
             // The wall clock is stuck, and the numbers grow all the same.
             fence.advance(&terms.rule, as_of, now, 100);
         }
-        (fence.armed(), fence.deadline(&terms).map(|at| (at - start).as_secs()))
+        (fence, terms)
+    }
+
+    #[test]
+    fn only_contact_prolongs_the_lease_and_never_beyond_max_loss() {
+        let start = base::time::now();
+        let until = |millis| Some(Lease::Until(start + Duration::from_millis(millis)));
+        for (saved_number, script, expected) in [
+            (0, "", None),
+            (0, "renewal@5", until(45_000)),
+            (0, "renewal@5 snapshot@5", until(14_500)),
+            (0, "snapshot@1 renewal@9", until(10_500)),
+            (500, "renewal@5", None),
+            (500, "renewal@5 disarmed@5=500", until(45_000)),
+            (0, "renewal@5 manual@6", Some(Lease::Lifted)),
+        ] {
+            let (fence, terms) = play_from(start, saved_number, script);
+            assert_eq!(fence.lease(&terms), expected, "{saved_number}: {script}");
+        }
     }
 
     #[test]

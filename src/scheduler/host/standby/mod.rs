@@ -9,7 +9,9 @@
 //! |---|---|
 //! | `supervisor` | starts the workers, and gives them records, lease renewals and incoming streams |
 //! | `worker` | the fence timer, the closing of the data, and the note for the next start of the agent |
-//! | `state` | all that a worker knows, and the report that follows from it |
+//! | `state`, `report` | all that a worker knows, and the report that follows from it |
+//! | `descent` | the active host: whether its data is the newest |
+//! | `scrub` | finds damage in either copy |
 //! | `fence` | the active host: when it arms the failover, and when it has to stop the project |
 //! | `contact` | the standby host: what it knows of the active host |
 //! | `data` | makes the storage match the record |
@@ -27,10 +29,13 @@
 mod active;
 mod contact;
 mod data;
+mod descent;
 mod fence;
 mod problems;
 mod receiver;
+mod report;
 mod reporter;
+mod scrub;
 mod state;
 mod supervisor;
 mod wire;

@@ -1,5 +1,6 @@
 //! The streams that a standby host or a candidate gets from the active host, and its probes.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
@@ -49,7 +50,9 @@ fn welcome(state: &State, caller: &str, hello: &Hello) -> Welcome {
     if hello.purpose == Purpose::Snapshots && state.receives_in != Some(hello.epoch) {
         return Err(Refusal::NotReady);
     }
-    Ok(state.snapshots())
+    // A damaged snapshot is no parent, so the active host sends all the data.
+    let hides = state.is_damaged && hello.purpose == Purpose::Snapshots;
+    Ok(if hides { BTreeSet::new() } else { state.snapshots() })
 }
 
 impl Worker {
@@ -128,7 +131,9 @@ impl Worker {
                     && !state.is_note_outdated()
                     && state.monitor.as_ref().is_some_and(Monitor::may_confirm)
             });
-            wire::send(&mut stream, &Ack { is_confirmed }).await?;
+            let stream_version =
+                self.read(|state| state.contents.as_ref().map_or(0, |own| own.stream_version));
+            wire::send(&mut stream, &Ack { is_confirmed, stream_version }).await?;
         }
     }
 
@@ -190,7 +195,10 @@ impl Worker {
             let receipt = match &error {
                 StorageError::Stream(_) => return Err(io::Error::other(error)),
                 StorageError::Mismatch(why) => Receipt::Mismatch(why.clone()),
-                StorageError::Full(_) | StorageError::Lacks(_) | StorageError::Failed(_) => {
+                StorageError::Damaged(_)
+                | StorageError::Full(_)
+                | StorageError::Lacks(_)
+                | StorageError::Failed(_) => {
                     self.fail(
                         Source::Receive,
                         &format_args!("cannot store a snapshot: {error}"),
@@ -211,7 +219,12 @@ impl Worker {
         from: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), StorageError> {
         let _changing = self.changing.lock().await;
-        let is_known = self.read(|state| state.snapshots().contains(&offer.snapshot));
+        let (mut known, is_damaged) = self.read(|state| (state.snapshots(), state.is_damaged));
+        if is_damaged && offer.parent.is_some() {
+            return Err(StorageError::Mismatch("that snapshot is damaged".to_owned()));
+        }
+
+        let is_known = known.remove(&offer.snapshot) && !is_damaged;
         if offer.has_data() {
             self.store_data(offer, from, is_known).await?;
         } else if !is_known {
@@ -224,6 +237,10 @@ impl Worker {
                 monitor.note_snapshot(offer.snapshot, offer.as_of_ms);
             }
         });
+        if is_damaged {
+            self.delete(known).await?;
+            self.change(|state| state.is_damaged = false);
+        }
         Ok(())
     }
 

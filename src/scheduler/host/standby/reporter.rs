@@ -77,7 +77,7 @@ impl Worker {
         if report.as_ref() != own || *is_uncertain && report.is_some() {
             self.change(|state| {
                 if let (Some(monitor), Some(report)) = (&mut state.monitor, &report) {
-                    monitor.note_writing(report.contact);
+                    monitor.note_writing(report);
                 }
             });
             *is_uncertain = true;
@@ -146,6 +146,6 @@ fn note_stored(state: &mut State, report: &StandbyReport) {
     }
     state.fence.note_disarmed(report.disarmed);
     if let Some(monitor) = &mut state.monitor {
-        monitor.note_stored(report.contact);
+        monitor.note_stored(report);
     }
 }

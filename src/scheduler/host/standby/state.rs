@@ -8,19 +8,17 @@ use engines::standby::Contents;
 use fleet_types::limits::LEASE_TTL;
 use fleet_types::reasons::DataHold;
 use fleet_types::standby::{
-    Contact, ConversionStep, Direction, Machine, Part, Rule, SnapshotId, Standby, StandbyReport,
-    SwitchStep,
+    ConversionStep, Direction, Machine, Part, Rule, SnapshotId, Standby, SwitchStep,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::contact::{Facts, Monitor};
+use super::descent::Descent;
 use super::fence::{Fence, Terms};
 use super::problems::{Problems, Seat, Source};
 use super::wire::{Goodbye, Heartbeat};
-
-/// After a restart or a planned move, the standby host has at least this time to confirm a snapshot before it is late.
-const FIRST_SNAPSHOT_MIN: Duration = Duration::from_secs(10);
+use crate::leases::Lease;
 
 /// What the record wants of this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +43,8 @@ pub(super) struct Note {
     /// Otherwise a crash of the agent would let a failover lose more than `max_loss`.
     pub stop_at_ms: Option<u64>,
     pub facts: Option<Facts>,
+    /// When the copy was last found whole, in seconds since 1970.
+    pub scrubbed_at: u64,
 }
 
 /// A snapshot, and what it is known to contain.
@@ -97,6 +97,15 @@ pub(super) struct State {
     pub copied: Option<(u64, Result<(), String>)>,
     pub converted: Option<Awaited>,
     pub flush: Option<Awaited>,
+    pub descent: Descent,
+    /// Since when the active host fails to open the data.
+    pub failing_since: Option<Instant>,
+    /// While the storage doesn't answer: whether no container has the data.
+    pub is_idle: bool,
+    pub is_damaged: bool,
+    /// The last scrub that the record has asked for and that has succeeded, and the time of any last one.
+    pub scrubbed: Option<u64>,
+    pub scrubbed_at: u64,
 
     pub terms: Option<Terms>,
     pub fence: Fence,
@@ -110,6 +119,12 @@ pub(super) struct State {
     pub confirmed: BTreeMap<String, Taken>,
     /// The snapshots that each receiver may need as a parent.
     pub pins: BTreeMap<String, BTreeSet<SnapshotId>>,
+    /// The highest version of the stream that each receiver knows.
+    pub stream_versions: BTreeMap<Seat, u32>,
+    /// Whether all containers with the data have a lease in the kernel.
+    pub has_lease: bool,
+    /// Whether the standby host has confirmed that they go on without it.
+    pub may_lift_lease: bool,
     pub is_leaving: bool,
     /// Whether the data closes for the rest of this agent's run, because the machine shuts down or is cut off.
     pub is_shutting_down: bool,
@@ -143,6 +158,12 @@ impl State {
             copied: None,
             converted: None,
             flush: None,
+            descent: Descent::Unknown,
+            failing_since: None,
+            is_idle: false,
+            is_damaged: false,
+            scrubbed: None,
+            scrubbed_at: 0,
             terms: None,
             fence: Fence::new(now, 0),
             active_since: now,
@@ -151,6 +172,9 @@ impl State {
             taken: None,
             confirmed: BTreeMap::new(),
             pins: BTreeMap::new(),
+            stream_versions: BTreeMap::new(),
+            has_lease: false,
+            may_lift_lease: false,
             is_leaving: false,
             is_shutting_down: false,
             goodbye: None,
@@ -189,17 +213,24 @@ impl State {
             self.pins.insert(standby.id.clone(), newest);
         }
         self.terms.clone_from(&note.terms);
+        self.scrubbed_at = note.scrubbed_at;
         self.saved = note;
+        self.active_since = started;
+        if contents.is_open {
+            self.descent = Descent::Shown;
+        }
         self.openings = may_be_open.into();
         self.contents = Some(contents);
     }
 
     /// Draws the conclusions from a change or from the time.
     pub(super) fn advance(&mut self, now: Instant, wall_ms: u64) {
+        self.failing_since = self.is_failing().then(|| self.failing_since.unwrap_or(now));
         if self.contents.is_none() {
             return;
         }
         self.follow_record(now);
+        self.follow_descent(now, wall_ms);
 
         if let Some(terms) = &self.terms {
             let as_of = self.confirmed_by(Seat::Standby).map(|taken| taken.as_of);
@@ -243,11 +274,82 @@ impl State {
         }
     }
 
+    fn follow_descent(&mut self, now: Instant, wall_ms: u64) {
+        let Some(record) = self.record.as_ref().filter(|_| self.role() == Some(Role::Active))
+        else {
+            return;
+        };
+        self.descent = self.descent.follow(record);
+        if self.proof_ends().is_some_and(|end| end <= now) {
+            self.descent = Descent::unproven(record.epoch, &self.snapshots(), wall_ms);
+        }
+    }
+
+    /// When the active host no longer waits for the standby host to show its snapshots.
+    fn proof_ends(&self) -> Option<Instant> {
+        let waits = self.descent == Descent::Unknown
+            && self.role() == Some(Role::Active)
+            && self.has_data();
+        Some(self.active_since + self.terms.as_ref().filter(|_| waits)?.rule.after())
+    }
+
+    /// Takes in the snapshots of the standby host.
+    pub(super) fn compare(&mut self, theirs: &BTreeSet<SnapshotId>, wall_ms: u64) {
+        let Some(epoch) = self.terms.as_ref().map(|terms| terms.epoch) else { return };
+        // Without any data, the host has nothing to compare yet.
+        let own = self.snapshots();
+        if self.live_epoch() == Some(epoch) || !own.is_empty() {
+            self.descent =
+                self.descent.compare((epoch, self.record.as_deref()), [&own, theirs], wall_ms);
+        }
+    }
+
+    /// Whether this is the active host, and an error keeps its data closed. A part that the data lacks has a cure of its own.
+    fn is_failing(&self) -> bool {
+        self.role() == Some(Role::Active)
+            && self.problems.text_of(Source::Data).is_some()
+            && self.lacking_part.is_none()
+            && self.contents.as_ref().map_or(self.is_idle, |contents| !contents.is_open)
+    }
+
+    /// Whether the data is there, and may be used and sent.
+    pub(super) fn has_valid_data(&self) -> bool {
+        self.has_data() && self.descent == Descent::Shown
+    }
+
+    /// The id of the switch for which the data has to be closed.
+    pub(super) fn flushing(&self) -> Option<u64> {
+        let switch = self.record.as_ref()?.switch.as_ref()?;
+        (switch.step == SwitchStep::Flushing).then_some(switch.id)
+    }
+
+    /// The lease for the traffic of the containers with the data; `None` leaves it as it is.
+    pub(super) fn lease(&self) -> Option<Lease> {
+        match self.role() {
+            // Another host may serve by now.
+            Some(Role::Receiver | Role::Released | Role::Unlisted) => None,
+            Some(Role::Ahead) => Some(Lease::Lifted),
+            None if self.is_current => Some(Lease::Lifted),
+            None | Some(Role::Active) if self.may_lift_lease => Some(Lease::Lifted),
+            None | Some(Role::Active) => self.fence.lease(self.terms.as_ref()?),
+        }
+    }
+
+    /// The highest arm number that is void. A host that serves nothing loses no further write, so it leaves the failover armed.
+    pub(super) fn disarmed(&self) -> u64 {
+        if self.has_valid_data() {
+            self.fence.number() - u64::from(self.fence.armed().is_some())
+        } else {
+            0
+        }
+    }
+
     fn set_terms(&mut self, new: Terms, now: Instant) {
         let old = self.terms.take().unwrap_or_default();
         self.fence.change_terms(&old, &new);
         if old.epoch != new.epoch {
             self.active_since = now;
+            self.descent = Descent::Unknown;
             self.taken = None;
             self.confirmed.clear();
             self.pins.clear();
@@ -265,7 +367,7 @@ impl State {
         let terms = self.terms.as_ref()?;
         let is_running = self.fenced_at.is_none() && !self.is_closed();
         let stop = if is_running { self.fence.deadline(terms) } else { None };
-        stop.into_iter().chain(self.fence.disarms_at(&terms.rule)).min()
+        stop.into_iter().chain(self.fence.disarms_at(&terms.rule)).chain(self.proof_ends()).min()
     }
 
     fn is_past_deadline(&self, now: Instant) -> bool {
@@ -319,15 +421,14 @@ impl State {
         match role {
             Role::Ahead => false,
             Role::Active => {
-                let is_flushing = record
-                    .switch
-                    .as_ref()
-                    .is_some_and(|switch| switch.step == SwitchStep::Flushing);
                 let moves_out = record.conversion.as_ref().is_some_and(|conversion| {
                     conversion.direction != Direction::In
                         && conversion.step != ConversionStep::Stopping
                 });
-                is_flushing || moves_out || self.live_epoch() != Some(record.epoch)
+                self.flushing().is_some()
+                    || moves_out
+                    || self.descent == Descent::Older
+                    || self.live_epoch() != Some(record.epoch)
             }
             Role::Receiver | Role::Released | Role::Unlisted => true,
         }
@@ -337,6 +438,7 @@ impl State {
         let needs_note = self.terms.as_ref().is_some_and(Terms::needs_fence);
         self.role() == Some(Role::Active)
             && self.record.as_ref().is_some_and(|record| !record.parts.is_empty())
+            && self.descent == Descent::Shown
             && !self.must_close()
             && !self.is_leaving
             && self.has_store(now)
@@ -382,6 +484,7 @@ impl State {
             has_used_grace: needs_fence && !self.fence.has_had_contact(),
             stop_at_ms: self.stop_at_ms(),
             facts,
+            scrubbed_at: self.scrubbed_at,
         }
     }
 
@@ -443,8 +546,9 @@ impl State {
             generation: saved.map_or(0, |terms| terms.generation),
             is_to_standby,
             armed: if is_to_standby { armed } else { None },
-            disarmed: self.fence.number() - u64::from(self.fence.armed().is_some()),
+            disarmed: self.disarmed(),
             goodbye: self.goodbye,
+            has_lease: self.has_lease,
         }
     }
 
@@ -459,74 +563,11 @@ impl State {
         let taken = self.confirmed_by(Seat::Standby)?;
         (taken.demand >= demand).then_some(taken.snapshot)
     }
-
-    /// `None` if this host has nothing to report.
-    pub(super) fn report(&self, now: Instant) -> Option<StandbyReport> {
-        let (record, contents) = (self.record.as_ref()?, self.contents.as_ref());
-        let mut report = StandbyReport {
-            id: record.id,
-            revision: self.revision,
-            live_epoch: self.live_epoch(),
-            error: self.problems.shown(now),
-            present_paths: self.present_paths.clone(),
-            old_data: contents.map_or_default(|contents| contents.old_data.clone()),
-            ..StandbyReport::default()
-        };
-        match self.role()? {
-            Role::Active => self.report_as_active(record, &mut report, now),
-            Role::Receiver => self.report_as_receiver(record, &mut report, now),
-            Role::Unlisted if report.old_data.is_empty() && report.live_epoch.is_none() => {
-                return None;
-            }
-            Role::Unlisted | Role::Released | Role::Ahead => {}
-        }
-        Some(report)
-    }
-
-    fn report_as_active(&self, record: &Standby, report: &mut StandbyReport, now: Instant) {
-        let late_after = record.rule.late_after();
-        report.is_open = self.is_open();
-        report.lacking_part.clone_from(&self.lacking_part);
-        report.is_late = if let Some(taken) = self.confirmed_by(Seat::Standby) {
-            now >= taken.as_of + late_after
-        } else {
-            let is_overdue = now >= self.active_since + late_after.max(FIRST_SNAPSHOT_MIN);
-            record.standby.is_none() || self.was_late || is_overdue
-        };
-        report.is_candidate_recent =
-            self.confirmed_by(Seat::Candidate).is_some_and(|taken| now < taken.as_of + late_after);
-        // The reporter never lets this number fall.
-        report.disarmed = if self.fence.armed().is_some() { 0 } else { self.fence.number() };
-
-        report.copied.clone_from(&self.copied);
-        // A failover would lose all of a new part that the standby host lacks, however old its data is.
-        let converted = self.converted.filter(|awaited| {
-            let adds_parts = record.conversion.as_ref().is_some_and(|conversion| {
-                conversion.id == awaited.id && conversion.direction == Direction::In
-            });
-            !adds_parts || report.is_late || self.delivered(awaited.demand).is_some()
-        });
-        report.converted = converted.map(|awaited| awaited.id);
-        report.flushed =
-            self.flush.and_then(|flush| Some((flush.id, self.delivered(flush.demand)?)));
-    }
-
-    fn report_as_receiver(&self, record: &Standby, report: &mut StandbyReport, now: Instant) {
-        let Some(monitor) = &self.monitor else { return };
-        let newest = self.snapshots().into_iter().rfind(|snapshot| record.counts(*snapshot));
-        report.has_snapshot = newest.is_some();
-        report.generation = monitor.facts.generation;
-        report.armed = monitor.facts.armed();
-        report.contact = monitor.contact(record.rule.after(), now);
-        if report.contact != Contact::Heard {
-            report.newest = newest.map(|snapshot| (snapshot, monitor.as_of_ms(snapshot)));
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use fleet_types::standby::Switch;
+    use fleet_types::standby::{Inability, Switch};
 
     use super::*;
 
@@ -555,7 +596,7 @@ mod tests {
 
     fn restarted_with(note: &Note, now: Instant, wall_ms: u64) -> State {
         let note = serde_json::to_vec(note).unwrap();
-        let contents = Contents { live_epoch: Some(1), note, ..Contents::default() };
+        let contents = Contents { live_epoch: Some(1), is_open: true, note, ..Contents::default() };
         let mut state = State::new(machine("a"), now);
         state.resume(contents, true, (now, wall_ms));
         state.advance(now, 0);
@@ -633,6 +674,52 @@ mod tests {
 
         read(&mut state, record(), now);
         assert!(state.may_open(now));
+    }
+
+    #[test]
+    fn after_a_boot_the_data_opens_only_if_the_standby_has_nothing_later() {
+        let id = |at_ms| SnapshotId { epoch: 1, at_ms };
+        let now = base::time::now();
+        for (theirs, may_open, inability) in
+            [(None, false, None), (Some(5), true, None), (Some(6), false, Some(Inability::Older))]
+        {
+            let note =
+                serde_json::to_vec(&Note { terms: Some(Terms::of(&record())), ..Note::default() })
+                    .unwrap();
+            let mut state = State::new(machine("a"), now);
+            state.resume(
+                Contents {
+                    live_epoch: Some(1),
+                    snapshots: [id(5)].into(),
+                    note,
+                    ..Contents::default()
+                },
+                false,
+                (now, 0),
+            );
+            read(&mut state, record(), now);
+            if let Some(at_ms) = theirs {
+                state.compare(&[id(at_ms)].into(), 9);
+            }
+            assert_eq!(
+                (state.may_open(now), state.report(now).unwrap().inability),
+                (may_open, inability),
+                "{theirs:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_host_that_has_lost_its_role_prolongs_no_lease() {
+        let now = base::time::now();
+        let mut state = armed(now);
+        assert!(matches!(state.lease(), Some(Lease::Until(_))));
+        read(
+            &mut state,
+            Standby { epoch: 2, active: machine("s"), standby: None, ..record() },
+            now,
+        );
+        assert_eq!(state.lease(), None);
     }
 
     #[test]

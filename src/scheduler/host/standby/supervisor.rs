@@ -1,6 +1,6 @@
 //! Runs one worker for each dataset, and connects the workers with the rest of the agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
@@ -27,6 +27,7 @@ use super::problems::{Backoff, Seat};
 use super::state::State;
 use super::wire::{self, Hello, Refusal, Welcome};
 use super::worker::{Inbox, Worker};
+use crate::leases::Lease;
 use crate::store;
 
 /// Maximum number of streams that have not been admitted yet. Further ones wait.
@@ -35,6 +36,8 @@ const GREETINGS_MAX: usize = 64;
 const FEATURE_PAUSE: Duration = Duration::from_secs(1);
 /// How long an agent that stops waits for the Engine. At a shutdown, its socket may take a request and never answer.
 const ENGINE_ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How long it waits for the storage.
+const REST_MAX: Duration = Duration::from_secs(2);
 /// The longest pause before the storage is asked again for its open datasets.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -167,6 +170,40 @@ impl Supervisor {
         lags
     }
 
+    /// Whether this is the active host of any project.
+    pub(crate) fn is_active(&self) -> bool {
+        self.workers
+            .lock()
+            .values()
+            .any(|worker| worker.read(|state| state.terms.is_some() || !state.is_closed()))
+    }
+
+    /// The leases for the traffic of the containers with data, by project.
+    pub(crate) fn leases(&self) -> BTreeMap<String, Lease> {
+        let workers = self.workers.lock();
+        // An earlier standby of a project may still have a worker.
+        let open = workers.values().filter(|worker| !worker.read(State::is_closed));
+        open.filter_map(|worker| Some((worker.dataset.project.clone(), worker.read(State::lease)?)))
+            .collect()
+    }
+
+    /// Takes in the projects in which a container with data runs without a lease. `None` stands for all.
+    pub(crate) fn note_unleased(&self, projects: Option<&BTreeSet<String>>) {
+        for worker in self.workers.lock().values() {
+            let has_lease = projects.is_some_and(|all| !all.contains(&worker.dataset.project));
+            if worker.read(|state| state.has_lease) != has_lease {
+                worker.change(|state| state.has_lease = has_lease);
+            }
+        }
+    }
+
+    /// The store knows that the containers go on without an agent, and so allows no automatic failover.
+    pub(crate) fn note_recorded_stop(&self) {
+        for worker in self.workers.lock().values() {
+            worker.change(|state| state.may_lift_lease = true);
+        }
+    }
+
     /// Sends the last snapshots and the goodbyes. [`Self::run`] has to go on meanwhile.
     ///
     /// While the Engine answers, only the agent stops. The data then stays open, because closing it would stop the project.
@@ -178,6 +215,9 @@ impl Supervisor {
 
         let has_engine = timeout(ENGINE_ANSWER_MAX, engine_answers).await.unwrap_or(false);
         join_all(workers.iter().map(|worker| worker.leave(has_engine))).await;
+        if let Some(standbys) = &self.standbys {
+            drop(timeout(REST_MAX, standbys.storage.rest()).await);
+        }
     }
 
     /// Follows [`Self::leave`] if the store doesn't know that the containers keep running without an agent.

@@ -69,6 +69,8 @@ pub(super) struct Heartbeat {
     /// This arm number and all lower ones are void.
     pub disarmed: u64,
     pub goodbye: Option<Goodbye>,
+    /// Whether the kernel ends the traffic of all containers with the data, unless this agent renews their lease.
+    pub has_lease: bool,
 }
 
 /// The agent of the active host stops.
@@ -85,6 +87,9 @@ pub(super) enum Goodbye {
 pub(super) struct Ack {
     /// Whether the receiver has saved the heartbeat, and allows no takeover for `after`.
     pub is_confirmed: bool,
+    /// The highest version of the stream that it can receive.
+    #[serde(default)]
+    pub stream_version: u32,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

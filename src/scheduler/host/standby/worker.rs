@@ -57,6 +57,7 @@ impl Worker {
                 never = self.keep_closed() => never,
                 never = self.keep_note() => never,
                 never = Box::pin(self.keep_data()) => never,
+                never = Box::pin(self.keep_scrubbing()) => never,
                 never = Box::pin(self.serve_receiver(Seat::Standby)) => never,
                 never = Box::pin(self.serve_receiver(Seat::Candidate)) => never,
                 never = Box::pin(self.receive(inbox)) => never,
@@ -121,7 +122,8 @@ impl Worker {
                 Ok(contents) => break contents,
                 Err(error) => self.fail(Source::Data, &error, false),
             }
-            self.change(|state| state.is_reportable = true);
+            let is_idle = !self.storage.is_in_use(&self.dataset).await;
+            self.change(|state| (state.is_reportable, state.is_idle) = (true, is_idle));
             sleep(backoff.next(RETRY_MAX)).await;
         };
 

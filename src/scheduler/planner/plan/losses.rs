@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fleet_types::limits::{ABSENCE_DELAY, LOSS_DELAY, LOSS_STEP, MANY_SILENT_HOSTS};
+use fleet_types::standby::Standby;
 use fleet_types::{Loss, Standing, State};
 
 /// The hosts that are lost now, and with `None` those that no longer are.
@@ -33,13 +34,22 @@ pub fn find_losses(state: &State) -> BTreeMap<String, Option<Loss>> {
         };
         if state.standing(host) == Standing::Down
             && *down_for >= delay
-            && (is_drained || !is_paused)
+            && (!is_paused || skips_brake(state, host))
         {
             let version = state.host_versions.get(host).copied().unwrap_or_default();
             changes.insert(host.clone(), Some(Loss { version }));
         }
     }
     changes
+}
+
+/// Whether a host was drained, or a standby has taken over from it. Its services would be down although their data is ready.
+fn skips_brake(state: &State, host: &str) -> bool {
+    let has_lost_role = |record: &Standby| {
+        record.failover.as_ref().is_some_and(|last| last.from == host)
+            && record.released.iter().any(|own| own.name == host)
+    };
+    state.is_drained(host) || state.standbys.values().any(has_lost_role)
 }
 
 /// Spreads the losses over time while many hosts are silent, because each move adds to the load that may have
@@ -58,7 +68,7 @@ impl Slowdown {
         self.many_silent_at.is_some()
     }
 
-    /// Takes the hosts that have to wait out of the result of [`find_losses`]. A drained host never waits.
+    /// Takes the hosts that have to wait out of the result of [`find_losses`].
     /// `now` is the time since the leader began.
     pub fn limit(
         &mut self,
@@ -72,8 +82,9 @@ impl Slowdown {
         }
 
         let down_for = |host: &str| state.down_for.get(host).copied().unwrap_or(Duration::ZERO);
-        let mut due: Vec<_> =
-            losses.extract_if(.., |host, loss| loss.is_some() && !state.is_drained(host)).collect();
+        let mut due: Vec<_> = losses
+            .extract_if(.., |host, loss| loss.is_some() && !skips_brake(state, host))
+            .collect();
         due.retain(|(host, _)| down_for(host) >= LOSS_STEP);
         if due.is_empty() || now < self.waits_since + LOSS_STEP {
             return;

@@ -125,9 +125,11 @@ pub(super) fn explain(view: &PlanningView<'_>, draft: &mut Draft<'_>) -> bool {
         return true;
     }
 
-    if is_up && wants_move(state, record) {
+    if is_up && wants_move(state, view.name, record) {
         explain_move(view, record, draft);
-    } else if let Some(Condition::FailingOver { .. }) = condition(state, view.name) {
+    } else if let Some(Condition::FailingOver { .. } | Condition::HandingOver { .. }) =
+        condition(state, view.name)
+    {
         progress.is_busy |= record.is_failover_confirmed;
     }
     false

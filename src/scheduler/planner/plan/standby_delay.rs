@@ -24,9 +24,12 @@ pub(crate) enum Delay {
     AllDrained(String),
 }
 
-/// Whether a drain or a command asks for a planned move.
-pub(crate) fn wants_move(state: &State, record: &Standby) -> bool {
-    !record.parts.is_empty() && (record.wanted.is_some() || state.is_drained(&record.active.name))
+/// Whether a drain, a command or a damaged copy asks for a planned move.
+pub(crate) fn wants_move(state: &State, name: &str, record: &Standby) -> bool {
+    let is_damaged =
+        state.standby_report(name, &record.active).is_some_and(|report| report.is_damaged);
+    !record.parts.is_empty()
+        && (record.wanted.is_some() || state.is_drained(&record.active.name) || is_damaged)
 }
 
 /// Whether a backup or a restore has stopped services with data, or is about to.

@@ -245,7 +245,12 @@ impl<'a> PlanningView<'a> {
 
         // The name of a host is given to another machine only when that host is dead.
         let is_replaced = standing == Standing::Removed && self.state.hosts.contains_key(host);
-        is_replaced || !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
+        // A standby takes over only from a host that has closed the data.
+        let has_lost_data = instance.spec.uses_standby
+            && self.state.standby(self.name).is_some_and(|record| record.active.name != host);
+        is_replaced
+            || has_lost_data
+            || !self.state.is_unattended(host) && down_for >= SINGLETON_DELAY + grace
     }
 
     /// Why a container can't be created anew on another host.

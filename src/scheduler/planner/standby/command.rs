@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use fleet_types::api::{Change, Deployment};
 use fleet_types::standby::{
-    Condition, Contact, DataLoss, Direction, Machine, Part, Rule, Standby, condition, lacking_path,
-    report_with_snapshot,
+    Condition, Contact, DataLoss, Direction, Handover, Machine, Part, Rule, Standby, condition,
+    is_fenced_by_kernel, lacking_path, occupied_path, report_with_snapshot,
 };
 use fleet_types::template::Template;
 use fleet_types::{Project, Standing, State};
@@ -426,14 +426,26 @@ impl Command<'_> {
             let why = found.map_or_default(|own| own.to_string());
             return refuse(format!("the standby of {name} {why}"));
         };
-        if state.standing_of(&record.active) == Standing::Up {
+        let handover = Handover::of(state, name);
+        if handover.is_none() && state.standing_of(&record.active) == Standing::Up {
             return self.home(record, &standby.name);
         }
 
         let (to, loss) = (&standby.name, DataLoss::of(report));
-        self.warnings.push(format!(
-            "{to} takes over without {loss}. If {from} comes back, it keeps them as old data."
-        ));
+        self.warnings.push(match &handover {
+            Some(Handover { has_data: true, .. }) => {
+                format!("{to} takes over. If {from} can't send a last snapshot, that loses {loss}.")
+            }
+            Some(_) => format!("{to} takes over without {loss}."),
+            None => format!(
+                "{to} takes over without {loss}. If {from} comes back, it keeps them as old data."
+            ),
+        });
+        if let Some(path) = occupied_path(state, name, &standby) {
+            self.warnings.push(format!(
+                "{to} has other data at {path}, which gets the name {path}.old-TIME."
+            ));
+        }
         if let Some(path) = lacking_path(state, name, &standby) {
             self.warnings.push(format!("{to} lacks {path}, so the services get an empty folder."));
         }
@@ -441,7 +453,7 @@ impl Command<'_> {
             && report.generation == record.generation
             && report.contact != Contact::Unattended
             && !state.is_unattended(&from);
-        if !is_fenced {
+        if !is_fenced && handover.is_none() && !is_fenced_by_kernel(state, record, report) {
             self.warnings.push(format!(
                 "Make sure that {from} is off. If it still runs, both hosts serve the data."
             ));

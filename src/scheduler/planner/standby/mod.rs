@@ -8,11 +8,13 @@
 //! | `conversion` | how data moves in and out |
 //! | `hosts` | which host is the standby host |
 //! | `takeover` | planned moves and failovers |
+//! | `handover` | what happens if the active host is there, but can't serve |
 //!
 //! `plan/standby.rs` keeps the services on the active host, and stops them when a step needs that.
 
 mod command;
 mod conversion;
+mod handover;
 mod hosts;
 mod parts;
 mod step;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fleet_types::standby::{ConversionStep, Machine, Part, Standby};
 use fleet_types::{DataHome, Project, Standing, State, VolumeHost};
 
-use super::{conversion, hosts, takeover};
+use super::{conversion, handover, hosts, takeover};
 
 /// The leader looks for this much longer than `after`, so that it looks at least once afterwards.
 const GRACE: Duration = Duration::from_secs(10);
@@ -88,7 +88,7 @@ pub fn step(state: &State, name: &str, facts: &Facts) -> Option<Step> {
 }
 
 /// Whether the next step may become due only because time has passed.
-pub fn waits_for_time(state: &State, record: &Standby) -> bool {
+pub fn waits_for_time(state: &State, name: &str, record: &Standby) -> bool {
     // Nothing more is timed for a host that has been down for longer than `after`.
     let mut hosts = [&record.active].into_iter().chain(&record.standby);
     let is_one_missing = hosts.any(|host| {
@@ -99,7 +99,7 @@ pub fn waits_for_time(state: &State, record: &Standby) -> bool {
     let has_move_failed = record.failure.is_some() && !record.has_conversion_failed;
     let awaits_images = record.candidate.is_none()
         && record.misfit.is_none()
-        && crate::plan::wants_move(state, record);
+        && crate::plan::wants_move(state, name, record);
 
     is_one_missing || is_stopping || has_move_failed || awaits_images || record.switch.is_some()
 }
@@ -111,6 +111,10 @@ fn advance(state: &State, name: &str, record: &mut Standby, facts: &Facts) {
     }
     takeover::withdraw_confirmation(state, name, record);
     takeover::follow_lost_parts(state, name, record);
+    takeover::note_gap(state, name, record);
+    if handover::advance(state, name, record, facts) {
+        return;
+    }
 
     if state.standing_of(&record.active) != Standing::Up {
         conversion::follow_lost_host(state, record);
@@ -143,7 +147,9 @@ fn follow_active_host(state: &State, name: &str, record: &Standby, step: &mut St
     }
     if let Some(project) = state.projects.get(name).filter(|own| own.home_id.as_ref() != Some(id)) {
         let mut project = project.clone();
-        project.home.clone_from(host);
+        let former = std::mem::replace(&mut project.home, host.clone());
+        project.former_homes.insert(former);
+        project.former_homes.retain(|other| other != host && state.hosts.contains_key(other));
         project.home_id = Some(id.clone());
         for service in project.services.values_mut() {
             service.restored_on = None;

@@ -4,26 +4,27 @@ use std::collections::BTreeSet;
 
 use fleet_types::limits::LEASE_TTL;
 use fleet_types::standby::{
-    Condition, Contact, ConversionStep, Direction, Failover, Machine, SnapshotId, Standby, Switch,
-    SwitchStep, condition, report_with_snapshot,
+    Condition, Contact, ConversionStep, Direction, Failover, Handover, Machine, SnapshotId,
+    Standby, Switch, SwitchStep, condition, is_fenced_by_kernel, report_with_snapshot,
 };
-use fleet_types::{Standing, State};
+use fleet_types::{Feature, Standing, State};
 
 use super::hosts;
 use super::step::Facts;
 use crate::plan::{Delay, delay_of_move, have_users_stopped, stopping_time, wants_move};
 
 /// How long the last snapshot of a planned move may take, in seconds. The services are down meanwhile.
-const FLUSHING_MAX: u64 = 120;
+pub(super) const FLUSHING_MAX: u64 = 120;
 /// The pause after a planned move has failed, in seconds. Each attempt stops the services.
-const MOVE_PAUSE: u64 = 120;
+pub(super) const MOVE_PAUSE: u64 = 120;
 
 /// Begins a planned move if one is wanted, and the services will be down only for seconds.
 pub(super) fn begin_move(state: &State, name: &str, record: &mut Standby, facts: &Facts) {
     if !record.has_conversion_failed && state.now >= record.failed_at + MOVE_PAUSE {
         record.failure = None;
     }
-    if !wants_move(state, record) {
+    if !wants_move(state, name, record) {
+        record.scrub = None;
         return;
     }
 
@@ -31,9 +32,10 @@ pub(super) fn begin_move(state: &State, name: &str, record: &mut Standby, facts:
         None => {
             let has_images =
                 record.standby.iter().all(|own| !facts.awaiting_images.contains(&own.name));
-            if has_images {
-                let (id, step) = (facts.random >> 11, SwitchStep::Stopping);
-                record.switch = Some(Switch { id, step, since: state.now });
+            if is_scrubbed(state, name, record, facts) && has_images {
+                record.scrub = None;
+                record.switch =
+                    Some(Switch { id: facts.random >> 11, since: state.now, ..Switch::default() });
             }
         }
         // A drain goes on waiting, but a command must get an answer.
@@ -44,9 +46,19 @@ pub(super) fn begin_move(state: &State, name: &str, record: &mut Standby, facts:
     }
 }
 
+/// Asks the standby host to read its copy, and returns whether that was whole. The active host may be removed after the move.
+fn is_scrubbed(state: &State, name: &str, record: &mut Standby, facts: &Facts) -> bool {
+    let Some(standby) = &record.standby else { return false };
+    if !state.hosts.get(&standby.name).is_some_and(|host| host.supports(Feature::SafeDefaults)) {
+        return true;
+    }
+    let id = *record.scrub.get_or_insert(facts.random >> 11);
+    state.standby_report(name, standby).is_some_and(|report| report.scrubbed == Some(id))
+}
+
 /// Takes a planned move further, while the active host is up.
 pub(super) fn follow_move(state: &State, name: &str, record: &mut Standby) {
-    let is_wanted = wants_move(state, record);
+    let is_wanted = wants_move(state, name, record);
     let standby = record.standby.clone().filter(|host| state.standing_of(host) == Standing::Up);
     let (Some(standby), Some(switch)) = (standby, &mut record.switch) else {
         return give_up(state, record, "the standby host is down");
@@ -55,8 +67,7 @@ pub(super) fn follow_move(state: &State, name: &str, record: &mut Standby) {
 
     match (switch.step, report.and_then(|report| report.flushed)) {
         (SwitchStep::Flushing, Some((id, snapshot))) if id == switch.id => {
-            let former = take_over(record, standby, snapshot);
-            record.standby = Some(former);
+            swap_roles(record, standby, snapshot);
         }
         (SwitchStep::Flushing, _) if state.now > switch.since + FLUSHING_MAX => {
             let error = report.and_then(|report| report.error.as_deref());
@@ -76,13 +87,35 @@ pub(super) fn follow_move(state: &State, name: &str, record: &mut Standby) {
     }
 }
 
-fn give_up(state: &State, record: &mut Standby, why: &str) {
+pub(super) fn give_up(state: &State, record: &mut Standby, why: &str) {
     let active = &record.active.name;
     record.failure =
         Some(format!("the planned move was given up, and the data stays on {active}: {why}"));
     record.failed_at = state.now;
     record.switch = None;
     record.wanted = None;
+}
+
+/// Ends a move whose last snapshot has arrived.
+pub(super) fn swap_roles(record: &mut Standby, standby: Machine, last: SnapshotId) {
+    record.standby = Some(take_over(record, standby, last));
+}
+
+/// Lets the standby host go on from its newest snapshot, which has the writes up to `as_of_ms`.
+pub(super) fn fail_over(
+    state: &State,
+    record: &mut Standby,
+    standby: Machine,
+    (newest, as_of_ms): (SnapshotId, u64),
+) {
+    let (was_confirmed, to) = (record.is_failover_confirmed, standby.name.clone());
+    let former = take_over(record, standby, newest);
+    let from = former.name.clone();
+    record.failover = Some(Failover { from, to, at: state.now, as_of_ms, was_confirmed });
+    record.wanted = None;
+    record.released.push(former);
+    record.lost_parts.extend(record.missing_parts());
+    record.may_replace_lost_parts = false;
 }
 
 /// Begins the next epoch, and returns the former active host.
@@ -94,6 +127,7 @@ fn take_over(record: &mut Standby, successor: Machine, base: SnapshotId) -> Mach
     record.standby = None;
     record.misfit = None;
     record.switch = None;
+    record.scrub = None;
     record.conversion = None;
     record.wanted.take_if(|wanted| *wanted == successor.name);
     record.is_failover_confirmed = false;
@@ -107,7 +141,7 @@ fn take_over(record: &mut Standby, successor: Machine, base: SnapshotId) -> Mach
 pub(super) fn withdraw_confirmation(state: &State, name: &str, record: &mut Standby) {
     let is_back = state.standing_of(&record.active) == Standing::Up
         || matches!(condition(state, name), Some(Condition::StillRuns { .. }));
-    record.is_failover_confirmed &= !is_back;
+    record.is_failover_confirmed &= !is_back || Handover::of(state, name).is_some();
 }
 
 /// Fails over if that is safe and allowed.
@@ -134,15 +168,21 @@ pub(super) fn without_active_host(state: &State, name: &str, record: &mut Standb
     }
 
     if let Some((standby, newest, as_of_ms)) = successor(state, name, record) {
-        let was_confirmed = record.is_failover_confirmed;
-        let to = standby.name.clone();
-        let former = take_over(record, standby, newest);
-        let from = former.name.clone();
-        record.failover = Some(Failover { from, to, at: state.now, as_of_ms, was_confirmed });
-        record.wanted = None;
-        record.released.push(former);
-        record.lost_parts.extend(record.missing_parts());
-        record.may_replace_lost_parts = false;
+        fail_over(state, record, standby, (newest, as_of_ms));
+    }
+}
+
+/// Maximum number of gaps in a record.
+const GAPS_MAX: usize = 8;
+
+/// Lets an active host open its data without a word from the standby host.
+pub(super) fn note_gap(state: &State, name: &str, record: &mut Standby) {
+    let gap = state.standby_report(name, &record.active).and_then(|report| report.gap);
+    if let Some(gap) =
+        gap.filter(|gap| gap.before.epoch == record.epoch && !record.gaps.contains(gap))
+    {
+        record.gaps.push(gap);
+        record.gaps.drain(..record.gaps.len().saturating_sub(GAPS_MAX));
     }
 }
 
@@ -177,17 +217,20 @@ fn successor(state: &State, name: &str, record: &Standby) -> Option<(Machine, Sn
     });
     let is_allowed = matches!(condition(state, name), Some(Condition::FailingOver { .. }))
         && (record.is_failover_confirmed || !is_leaving);
-    let standing = state.standing_of(&record.active);
-    if !is_allowed || standing == Standing::Down && !record.is_failover_confirmed {
+    if !is_allowed {
         return None;
     }
 
     // With `max_loss`, even a command waits until the host has fenced itself. Its lease has outlasted its last renewal.
+    // So the brake for mass failures doesn't apply: the project is down in any case.
     if record.rule.max_loss_ms.is_some() {
         let down_for = state.down_for.get(&record.active.name).copied().unwrap_or_default();
-        let has_no_lease =
-            standing == Standing::Removed || down_for + LEASE_TTL * 2 >= record.rule.after();
-        if !has_no_lease || !matches!(report.contact, Contact::Gone | Contact::Unattended) {
+        let is_removed = state.standing_of(&record.active) == Standing::Removed;
+        let has_no_lease = is_removed || down_for + LEASE_TTL * 2 >= record.rule.after();
+        let is_fenced = matches!(report.contact, Contact::Gone | Contact::Unattended)
+            || is_fenced_by_kernel(state, record, report)
+            || is_removed && report.contact == Contact::Answering;
+        if !has_no_lease || !is_fenced {
             return None;
         }
     }

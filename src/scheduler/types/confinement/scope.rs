@@ -39,6 +39,7 @@ impl Scope {
     pub fn fleet(&self, mut all: FleetView) -> FleetView {
         all.standbys.retain(|project, _| self.0.contains_key(project));
         all.recent_standbys.retain(|project| self.0.contains_key(project));
+        all.blocked_standbys.retain(|project| self.0.contains_key(project));
         let FleetView { server, hosts, mut volumes, mut data_homes, mut networks, .. } = all;
         let narrow = |(name, view): (String, HostView)| {
             (name, HostView { host: self.host(view.host), ..view })

@@ -35,6 +35,9 @@ pub struct Project {
     /// The revision at which `compose home` has last given the project another home host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home_since: Option<u64>,
+    /// The hosts from which its standby has taken over. They go on forwarding its published ports.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub former_homes: BTreeSet<String>,
     /// The Compose files of the last `up`.
     pub config_files: Vec<String>,
     /// The services, by name.

@@ -43,8 +43,9 @@ impl State {
         }
 
         let mut constraints = placement.constraints.iter();
+        let is_home = host == project.home || project.former_homes.contains(host);
         reach.is_on_all_hosts
-            || host == project.home && constraints.all(|constraint| self.meets(host, constraint))
+            || is_home && constraints.all(|constraint| self.meets(host, constraint))
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use jiff::Timestamp;
 
+use super::handover::Handover;
 use super::record::{Direction, Machine, Standby};
 use super::report::{Contact, StandbyReport};
 use crate::state::{Standing, State};
@@ -34,7 +35,9 @@ pub enum Condition {
     Late { host: String, behind_ms: Option<u64> },
     /// The active host is down, and the standby host will take over by itself.
     FailingOver { from: String, to: String, after_ms: u64 },
-    /// The active host is down, and only a command starts the services on the standby host.
+    /// The active host can't serve, and the standby host will take over by itself.
+    HandingOver { from: String, to: String, why: String },
+    /// The active host is down or can't serve, and only a command starts the services on the standby host.
     AwaitsCommand { project: String, from: String, to: String, why: Manual, loss: DataLoss },
     /// The active host is not up, but is known to run.
     StillRuns { host: String },
@@ -60,6 +63,9 @@ pub enum Manual {
     /// The services would get an empty folder.
     #[error("the standby host lacks {0}, which a service mounts")]
     LacksPath(String),
+    /// That data would get another name.
+    #[error("the standby host has other data at {0}")]
+    OccupiedPath(String),
 }
 
 /// The writes that a failover gives up.
@@ -125,6 +131,9 @@ impl fmt::Display for Condition {
             Self::FailingOver { from, to, after_ms } => {
                 write!(f, "on {to} takes over when {from} has been gone for {} s", after_ms / 1000)
             }
+            Self::HandingOver { from, to, why } => {
+                write!(f, "on {to} is about to take over, because {from} can't serve: {why}")
+            }
             Self::AwaitsCommand { project, from, to, why, loss } => write!(
                 f,
                 "on {to} doesn't take over from {from} by itself: {why}. \"portolan compose -p {project} \
@@ -133,7 +142,7 @@ impl fmt::Display for Condition {
             Self::StillRuns { host } => write!(
                 f,
                 "doesn't take over, because {host} still answers and may run the services. Start its agent and its \
-                 Docker Engine, or switch it off"
+                 Docker Engine, or switch it off. If it was reinstalled, run \"portolan node rm {host}\" and then \"portolan compose failover\""
             ),
             Self::NoSnapshot { host } => write!(
                 f,
@@ -149,6 +158,9 @@ pub fn condition(state: &State, project: &str) -> Option<Condition> {
     let record = state.standbys.get(project).filter(|record| !record.has_ended)?;
     let active = record.active.name.clone();
 
+    if let Some(handover) = Handover::of(state, project) {
+        return Some(with_unable_active(project, record, handover));
+    }
     if !record.parts.is_empty() && state.standing_of(&record.active) != Standing::Up {
         return Some(without_active(state, project, record));
     }
@@ -169,6 +181,23 @@ pub fn condition(state: &State, project: &str) -> Option<Condition> {
     }
 
     Some(with_active(state, project, record))
+}
+
+fn with_unable_active(project: &str, record: &Standby, handover: Handover) -> Condition {
+    let from = record.active.name.clone();
+    let to = record.standby.as_ref().map_or_default(|host| host.name.clone());
+    let has_failed = record.switch.is_none() && record.failure.is_some();
+    let needs = handover.needs.or(handover.loss_needs.filter(|_| has_failed));
+    match needs.filter(|_| !record.is_failover_confirmed) {
+        Some(why) => Condition::AwaitsCommand {
+            project: project.to_owned(),
+            from,
+            to,
+            why,
+            loss: DataLoss::default(),
+        },
+        None => Condition::HandingOver { from, to, why: handover.why },
+    }
 }
 
 fn host_error(state: &State, project: &str, record: &Standby) -> Option<Condition> {
@@ -213,6 +242,12 @@ fn with_active(state: &State, project: &str, record: &Standby) -> Condition {
         let why = format!("it lacks {path}, which a service mounts; copy that there");
         return Condition::Unfit { host, why };
     }
+    if let Some(path) = occupied_path(state, project, standby) {
+        return Condition::Unfit {
+            host,
+            why: format!("it has other data at {path}; move that away"),
+        };
+    }
 
     let lag = state.lags.get(&record.active.name).and_then(|lags| lags.get(project));
     let behind_ms = lag.and_then(|lag| lag.behind_ms);
@@ -235,7 +270,12 @@ fn without_active(state: &State, project: &str, record: &Standby) -> Condition {
     let to = standby.name.clone();
     let is_same = state.standing_of(&record.active) != Standing::Removed;
     let has_lease = is_same && state.live.contains(&from);
-    if has_lease || matches!(report.contact, Contact::Heard | Contact::Answering) {
+    // Another machine may answer at the address of one that was removed.
+    let may_serve = is_same && !is_fenced_by_kernel(state, record, report);
+    if has_lease
+        || report.contact == Contact::Heard
+        || report.contact == Contact::Answering && may_serve
+    {
         return Condition::StillRuns { host: from };
     }
 
@@ -267,6 +307,26 @@ pub fn lacking_path<'a>(state: &'a State, project: &str, host: &Machine) -> Opti
     needed.difference(theirs).find(|path| record.other_paths.contains(*path))
 }
 
+/// A path of the data at which another host has something else.
+pub fn occupied_path<'a>(state: &'a State, project: &str, host: &Machine) -> Option<&'a String> {
+    let theirs = &state.standby_report(project, host)?.present_paths;
+    state.standbys.get(project)?.paths().find(|path| theirs.contains(*path))
+}
+
+pub(super) fn misplaced_path(state: &State, project: &str, host: &Machine) -> Option<Manual> {
+    let lacking = lacking_path(state, project, host).cloned().map(Manual::LacksPath);
+    lacking.or_else(|| occupied_path(state, project, host).cloned().map(Manual::OccupiedPath))
+}
+
+/// Whether the active host's kernel has ended the project's traffic, by this report of the standby host. An agent that has recorded
+/// its stop has lifted the lease.
+pub fn is_fenced_by_kernel(state: &State, record: &Standby, report: &StandbyReport) -> bool {
+    report.has_lease_ended
+        && report.generation == record.generation
+        && record.rule.max_loss_ms.is_some()
+        && state.hosts.get(&record.active.name).is_some_and(|host| !host.is_away)
+}
+
 /// Why the loss of the active host would cause no automatic failover to the standby host with this report.
 pub fn why_manual(
     state: &State,
@@ -281,7 +341,9 @@ pub fn why_manual(
     let Some(of_active) = state.standby_report(project, &record.active) else {
         return Some(Manual::Removed);
     };
-    if report.contact == Contact::Unattended || state.hosts[&record.active.name].is_away {
+    let is_unattended =
+        report.contact == Contact::Unattended && !is_fenced_by_kernel(state, record, report);
+    if is_unattended || state.hosts[&record.active.name].is_away {
         return Some(Manual::Unattended);
     }
 
@@ -289,5 +351,5 @@ pub fn why_manual(
     if !is_armed || report.generation != record.generation {
         return Some(Manual::TooFarBehind);
     }
-    lacking_path(state, project, standby).cloned().map(Manual::LacksPath)
+    misplaced_path(state, project, standby)
 }

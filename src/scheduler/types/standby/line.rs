@@ -88,11 +88,12 @@ pub fn lost_writes(state: &State, project: &str) -> Vec<Problem> {
 }
 
 impl Condition {
-    /// Whether the active host is not up.
+    /// Whether the active host is not up, or can't serve.
     pub fn lacks_active_host(&self) -> bool {
         matches!(
             self,
             Self::FailingOver { .. }
+                | Self::HandingOver { .. }
                 | Self::AwaitsCommand { .. }
                 | Self::StillRuns { .. }
                 | Self::NoSnapshot { .. }

@@ -66,6 +66,9 @@ pub struct Standby {
     pub active: Machine,
     /// The snapshot with which this epoch has begun. `None` in the first one.
     pub base: Option<SnapshotId>,
+    /// The last times at which the active host has opened its data although the standby host didn't answer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gap>,
     /// The host that takes over.
     pub standby: Option<Machine>,
     /// The host that becomes the standby host when it has a snapshot.
@@ -90,6 +93,9 @@ pub struct Standby {
     pub conversion: Option<Conversion>,
     /// The host that a command has asked to become the active one.
     pub wanted: Option<String>,
+    /// A random number, while a planned move waits until the standby host has read all of its copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scrub: Option<u64>,
     /// The planned move to the standby host that is under way.
     pub switch: Option<Switch>,
     /// Whether a user has confirmed a failover in this epoch, whatever it loses.
@@ -164,10 +170,33 @@ impl Standby {
         (!names.is_empty()).then(|| names.join(" and "))
     }
 
+    /// Whether the active host's data doesn't descend from a snapshot, although that is of its epoch.
+    pub fn has_left_out(&self, snapshot: SnapshotId) -> bool {
+        self.gaps.iter().any(|gap| gap.after < snapshot && snapshot < gap.before)
+    }
+
+    /// The paths of the bind mounts among the data.
+    pub fn paths(&self) -> impl Iterator<Item = &String> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Path(path) => Some(path),
+            Part::Volume(_) | Part::Anonymous { .. } => None,
+        })
+    }
+
     /// Whether a snapshot has all that earlier epochs have kept, so that services may start on it.
     pub fn counts(&self, snapshot: SnapshotId) -> bool {
         snapshot.epoch == self.epoch || Some(snapshot) == self.base
     }
+}
+
+/// A time in which the active host has taken no snapshot, as far as its disk knows. If another host has one of this time, that disk
+/// was set back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The newest snapshot on that disk.
+    pub after: SnapshotId,
+    /// No later one has a lower id.
+    pub before: SnapshotId,
 }
 
 /// Moves data into the standby's storage or out of it, on the active host.
@@ -224,6 +253,9 @@ pub struct Switch {
     pub step: SwitchStep,
     /// When that step began, in seconds since 1970.
     pub since: u64,
+    /// Whether the active host [can't serve](super::Handover). If it sends no last snapshot, this may end as a failover.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_handover: bool,
 }
 
 /// How far a [`Switch`] is.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::record::Part;
+use super::record::{Gap, Part};
 
 /// Whether a host can keep data with a standby.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,10 +38,12 @@ pub struct StandbyReport {
     pub live_epoch: Option<u64>,
     /// Why it can't do its part, such as a full disk. It keeps trying.
     pub error: Option<String>,
-    /// Those of the record's `other_paths` that have content on this host.
+    /// Those of the record's `other_paths` that have content on this host. A host that receives snapshots adds the paths of the data.
     pub present_paths: BTreeSet<String>,
     /// The volumes with the writes that this host had, and that a failover has lost.
     pub old_data: BTreeSet<String>,
+    /// Whether a scrub has found its copy damaged.
+    pub is_damaged: bool,
 
     /// Of the active host: whether containers can start on all of the record's parts.
     pub is_open: bool,
@@ -59,6 +61,12 @@ pub struct StandbyReport {
     pub converted: Option<u64>,
     /// The id of the switch for which the standby host has confirmed this last snapshot.
     pub flushed: Option<(u64, SnapshotId)>,
+    /// The id of the switch for which it has closed the data.
+    pub closed_for: Option<u64>,
+    /// Why it can't open the data.
+    pub inability: Option<Inability>,
+    /// What the record has to say before it opens the data without a word from the standby host.
+    pub gap: Option<Gap>,
 
     /// Of a standby host or a candidate: whether it has a snapshot that counts in the record's epoch.
     pub has_snapshot: bool,
@@ -68,8 +76,33 @@ pub struct StandbyReport {
     pub armed: Option<u64>,
     /// Whether it hears the active host.
     pub contact: Contact,
-    /// While it doesn't: its newest snapshot, and the time up to which that has all writes, in milliseconds since 1970.
+    /// While it doesn't, and during a handover: its newest snapshot, and the time up to which that has all writes, in milliseconds
+    /// since 1970.
     pub newest: Option<(SnapshotId, u64)>,
+    /// Whether the active host's agent has been silent for `after`, and had put the project's traffic under a lease in the kernel.
+    pub has_lease_ended: bool,
+    /// The last [`Standby::scrub`](super::Standby::scrub) for which it has read its copy without an error.
+    pub scrubbed: Option<u64>,
+}
+
+impl StandbyReport {
+    /// Whether the leader may conclude from this that the active host is fenced. The standby host confirms no heartbeat while the
+    /// store may have such a report.
+    pub fn allows_takeover(&self) -> bool {
+        self.has_lease_ended || matches!(self.contact, Contact::Gone | Contact::Unattended)
+    }
+}
+
+/// Why an active host can't open its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Inability {
+    /// The standby host has a snapshot from which that data doesn't descend, as after a boot from a disk image.
+    Older,
+    /// The report's error says why. It may pass, as when a disk is mounted late.
+    Failing,
+    /// It has been failing for `after`.
+    Failed,
 }
 
 /// What a standby host knows of the active host.
@@ -85,7 +118,7 @@ pub enum Contact {
     Missed,
     /// It has been silent for `after`, but its machine has outlived its agent. Nothing would have stopped its containers.
     Unattended,
-    /// It has been silent for `after`. The standby host confirms no heartbeat while the store may have this value.
+    /// It has been silent for `after`.
     Gone,
 }
 

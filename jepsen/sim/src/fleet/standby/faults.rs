@@ -1,7 +1,4 @@
 //! The faults of hosts, of their disks and of the links between them. Several last at the same time.
-//!
-//! One fault is outside the promise, and is left out: an agent crashes and stays dead while its host is cut off from the standby host,
-//! before that could probe it. Nothing would stop its containers, and nothing could tell that from a power cut.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,6 +25,8 @@ enum Fault {
     Power,
     /// The power fails on the next host that converts data, takes it over or gives it up.
     PowerAtStep,
+    /// It fails on two hosts at once.
+    TwoHosts,
     /// The Engine stops, then the agent, and then the machine.
     Shutdown,
     StoreCut,
@@ -40,6 +39,8 @@ enum Fault {
     IsolationAndRestart,
     /// A host is isolated, and its agent is stopped in good order before it would stop the project.
     IsolationAndStop,
+    /// A host is isolated, and its agent hangs until another host may have taken over.
+    IsolationAndFreeze,
     /// No host and no leader reaches the store.
     NoQuorum,
     AgentRestart,
@@ -55,7 +56,7 @@ enum Fault {
     ContainerCrash,
 }
 
-const FAULTS: [(Fault, &str); 19] = [
+const FAULTS: [(Fault, &str); 21] = [
     (Fault::Power, "host_power"),
     (Fault::PowerAtStep, "power_at_step"),
     (Fault::Shutdown, "host_shutdown"),
@@ -65,6 +66,8 @@ const FAULTS: [(Fault, &str); 19] = [
     (Fault::LagAndPower, "lag_and_power"),
     (Fault::IsolationAndRestart, "cut_and_crash"),
     (Fault::IsolationAndStop, "cut_and_stop"),
+    (Fault::IsolationAndFreeze, "cut_and_freeze"),
+    (Fault::TwoHosts, "two_hosts_power"),
     (Fault::NoQuorum, "no_quorum"),
     (Fault::AgentRestart, "agent_restart"),
     (Fault::AgentStop, "agent_stop"),
@@ -161,6 +164,11 @@ impl<'a> Faults<'a> {
                 self.restart_agent(node, is_alone && pause > NOTICING, &mut rng).await;
             }
             Fault::IsolationAndStop => self.isolate_and_stop_agent(node, outage, &mut rng).await,
+            Fault::IsolationAndFreeze => self.isolate_and_freeze_agent(node, outage).await,
+            Fault::TwoHosts => {
+                let other = &self.site.nodes[rng.random_range(0..self.site.nodes.len())];
+                tokio::join!(power_off(node, outage), power_off(other, outage + lateness));
+            }
             Fault::NoQuorum => {
                 self.site.nodes.iter().for_each(|node| node.cut_from_store(until));
                 self.leaders.iter().for_each(|link| link.state.lock().cut_until = Some(until));
@@ -285,6 +293,25 @@ impl<'a> Faults<'a> {
 
         sleep(self.after.mul_f64(rng.random_range(0.0..0.34))).await;
         node.stop_agent(&mut process, true).await;
+        sleep_until(until).await;
+        node.start(&mut process);
+    }
+
+    /// To the other hosts, a frozen agent is a dead one. Only the kernel keeps clients from its containers.
+    async fn isolate_and_freeze_agent(&self, node: &Node, outage: Duration) {
+        let Ok(mut process) = node.process.try_lock() else { return };
+        // A container is without a lease right after its start, and after the start of an agent.
+        let runs = node.engine.runs();
+        if runs
+            .iter()
+            .any(|run| !run.files.is_empty() && run.ended.is_none() && run.leased_until.is_none())
+        {
+            return;
+        }
+
+        let until = time::now() + self.after + outage;
+        self.isolate(node, until);
+        node.stop_agent(&mut process, false).await;
         sleep_until(until).await;
         node.start(&mut process);
     }

@@ -1,12 +1,12 @@
 //! The rules for the data. They use what the Engines have run, what the clients have written, and the failovers that the
 //! cluster has announced, but no code of the scheduler.
 //!
-//! - **Containers with data never run on two hosts at once.**
+//! - **Clients never reach containers with data on two hosts at once.**
 //! - **A container finds every earlier write**, unless a failover from that write's host has announced its loss. So a planned
 //!   move and a conversion lose nothing, and no container starts on empty or stale data.
 //! - **Without a confirmation, a failover loses only the last `max_loss`** of the time in which the old host has served.
 //!   If the agent of a host that is cut off is down at its deadline, or hasn't saved it, it stops the project late.
-//! - **A lost write never comes back, and is among the old data of its host.**
+//! - **A lost write never comes back, and is among the old data of its host**, unless that host has lost its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -33,6 +33,10 @@ pub(super) struct History {
     pub failovers: Vec<Failover>,
     /// The hosts whose loss the operator has confirmed.
     pub confirmed: BTreeSet<String>,
+    /// The host that has lost its disk or was set back, and the time at which its power was cut.
+    pub lost_disk: Option<(String, Instant)>,
+    /// The host whose data is older than the standby's, so that no confirmation is needed.
+    pub may_fail_over_from: Option<String>,
     /// The restarts of agents on hosts that were cut off, each until the new agent must have stopped the project.
     pub restarts: Vec<(String, RangeInclusive<Instant>)>,
 }
@@ -48,6 +52,11 @@ pub(super) struct Oracle<'a> {
 /// The writes that are lost, by part and number.
 type Losses<'a> = BTreeMap<(&'a Part, u32), &'a Write>;
 
+/// When clients have last reached a container; `None` if they still do.
+fn served_until(run: &Run) -> Option<Instant> {
+    run.ended.map(|(end, _)| end).into_iter().chain(run.leased_until).min()
+}
+
 impl Oracle<'_> {
     /// Returns the number of lost writes. `old_data` is that of each host, if all have come back.
     pub(super) fn check(
@@ -60,6 +69,14 @@ impl Oracle<'_> {
 
         let Some(old_data) = old_data else { return Ok(losses.len()) };
         for ((part, number), write) in &losses {
+            if self
+                .history
+                .lost_disk
+                .as_ref()
+                .is_some_and(|(host, at)| *host == write.host && write.at <= *at)
+            {
+                continue;
+            }
             let mut kept = old_data[&write.host].iter().filter_map(|files| files.get(part));
             if !kept.any(|writes| writes.contains(number)) {
                 return Err(format!("{} is lost, and no old data has it", self.name(write, part)));
@@ -72,7 +89,7 @@ impl Oracle<'_> {
         for (at, later) in self.runs.iter().enumerate() {
             let mut elsewhere = self.runs[..at].iter().filter(|run| run.host != later.host);
             let overlap =
-                elsewhere.find(|run| run.ended.is_none_or(|(end, _)| end > later.started));
+                elsewhere.find(|run| served_until(run).is_none_or(|end| end > later.started));
             if let Some(earlier) = overlap {
                 let (earlier, later) = (self.describe(earlier), self.describe(later));
                 return Err(format!("clients have reached two hosts: {earlier} and {later}"));
@@ -87,6 +104,8 @@ impl Oracle<'_> {
                 self.history.confirmed.contains(&failover.from)
             } else {
                 self.max_loss.is_some()
+                    || self.history.may_fail_over_from.as_ref() == Some(&failover.from)
+                        && self.history.failovers.last() == Some(failover)
             };
             if !is_allowed {
                 return Err(format!("nobody has confirmed {failover:?}"));
@@ -142,14 +161,14 @@ impl Oracle<'_> {
         if written < Duration::from_millis(failover.as_of_ms) {
             return Some("lacks, although the failover names a later time, the");
         }
-        if failover.was_confirmed {
+        if failover.was_confirmed || self.max_loss.is_none() {
             return None;
         }
 
         let served = self.runs.iter().filter(|own| {
             own.host == write.host && wall_clock::reading(own.started).as_secs() <= failover.at
         });
-        let last_served = served.filter_map(|own| Some(own.ended?.0)).max().unwrap_or(write.at);
+        let last_served = served.filter_map(served_until).max().unwrap_or(write.at);
         let mut restarts = self.history.restarts.iter();
         let restart =
             restarts.find(|(host, time)| *host == write.host && time.contains(&last_served));

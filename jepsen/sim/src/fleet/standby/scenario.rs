@@ -1,8 +1,9 @@
-//! One seed: routines under faults, and then three tests without other faults.
+//! One seed: routines under faults, and then four tests without other faults.
 //!
 //! 1. One fault that must stop nothing: a lost quorum, a stopped agent, a cut between the hosts, or a full disk.
-//! 2. A planned move.
+//! 2. A planned move. One of the two copies may be damaged, and is replaced.
 //! 3. A power cut of the active host. The project runs elsewhere in time, and the old host returns.
+//! 4. The active host boots from an older image of its disk, or with an empty one. The standby's data wins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use base::time;
 use fleet_types::api::Change;
 use fleet_types::standby::{Contact, Rule};
 use fleet_types::{Phase, State};
+use host::simulated::PoolImage;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -33,8 +35,8 @@ use crate::plan::Plan;
 const CONVERGENCE_MAX: Duration = Duration::from_secs(150);
 /// How long a failover may take beyond `after`.
 const FAILOVER_MAX: Duration = Duration::from_secs(30);
-/// How long a planned move may take.
-const MOVE_MAX: Duration = Duration::from_secs(15);
+/// How long a planned move may take, with two scrubs and a whole transfer.
+const MOVE_MAX: Duration = Duration::from_secs(25);
 
 /// Runs a seed on servers that have not started yet.
 pub(in super::super) async fn run(plan: &Plan, store: &Store, nemesis: &mut Nemesis) -> Findings {
@@ -140,7 +142,8 @@ impl<'a> Scenario<'a> {
 
         Box::pin(self.suffer_harmless_fault(nemesis)).await?;
         self.move_as_planned().await?;
-        self.lose_active_host().await
+        self.lose_active_host().await?;
+        Box::pin(self.set_active_host_back()).await
     }
 
     async fn work_under_faults(
@@ -179,7 +182,10 @@ impl<'a> Scenario<'a> {
             }
             2 | 3 => {
                 let mut process = either.process.lock().await;
-                either.stop_agent(&mut process, self.rng.random()).await;
+                // The kernel of an active host whose agent stays dead ends the project's traffic.
+                either
+                    .stop_agent(&mut process, self.rng.random() || either.name == active.name)
+                    .await;
                 sleep_until(until).await;
                 either.start(&mut process);
                 "a stopped agent"
@@ -202,12 +208,19 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    async fn move_as_planned(&self) -> Result<(), String> {
+    async fn move_as_planned(&mut self) -> Result<(), String> {
         let (_, standby) = self.roles()?;
+        if self.rng.random_ratio(1, 3) {
+            self.site.count("standby_damaged_copies");
+            standby.disk.damage();
+        }
         if !self.operator.send(&Change::Home(standby.name.clone())).await {
             return Err("a planned move is refused".to_owned());
         }
         self.await_service(standby, time::now() + MOVE_MAX, "a planned move").await?;
+        if standby.disk.is_damaged() {
+            return Err("a planned move has left the only good copy behind".to_owned());
+        }
         self.converge("after a planned move").await
     }
 
@@ -232,6 +245,34 @@ impl<'a> Scenario<'a> {
         active.start(&mut process);
         sleep(Duration::from_secs(5)).await;
         self.converge("after the last failover").await
+    }
+
+    async fn set_active_host_back(&mut self) -> Result<(), String> {
+        let (active, standby) = self.roles()?;
+        let epoch = self.site.record().map_or(0, |record| record.epoch);
+        let rule = self.operator.file.rule.clone();
+        let is_empty = self.rng.random_ratio(1, 3);
+        let image = if is_empty { PoolImage::default() } else { active.disk.image() };
+        sleep(rule.every() * 2 + Duration::from_secs(3)).await;
+
+        self.site.count("standby_disks_set_back");
+        let mut process = active.process.lock().await;
+        active.cut_power(&mut process);
+        self.site.history.lock().lost_disk = Some((active.name.clone(), time::now()));
+        active.disk.set_back(image);
+        sleep(Duration::from_millis(self.rng.random_range(500..5_000))).await;
+        active.start(&mut process);
+
+        let deadline = time::now() + rule.after() + FAILOVER_MAX;
+        if is_empty && rule.max_loss().is_none() {
+            sleep(Duration::from_secs(12)).await;
+            if !self.operator.confirm(active, epoch).await {
+                return Err("a host without its data can't be replaced".to_owned());
+            }
+        }
+        self.site.history.lock().may_fail_over_from = (!is_empty).then(|| active.name.clone());
+        self.await_service(standby, deadline, "the handover").await?;
+        self.converge("after the handover").await
     }
 
     /// The active host and the standby host.

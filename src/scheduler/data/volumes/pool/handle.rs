@@ -6,24 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::time;
-use engines::standby::Dataset;
+use engines::standby::{Dataset, StorageError};
 use fleet_types::standby::Support;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
-use super::disk;
 use super::fault::{Fault, Result};
 use super::fenced::Fenced;
 use super::gate::Gate;
-use super::layout::{Folders, RUN, names};
+use super::layout::{Folders, RUN, names, parse_dataset};
 use super::programs::{self, Subvolume};
 use super::room::Room;
 use super::support::{self, EngineFacts};
+use super::{disk, trial};
 
 /// For how long the result of a check counts, without and with an obstacle.
 const SUPPORT_AGE_MAX: Duration = Duration::from_mins(1);
+/// The same for a pool that has failed its trial. The leader chooses another host meanwhile.
+const FAILED_TRIAL_AGE_MAX: Duration = Duration::from_mins(10);
 const OBSTACLE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The storage of this host for projects with a standby. Clones share their state.
@@ -34,6 +36,8 @@ pub(super) struct Shared {
     pub folders: Folders,
     named: Option<PathBuf>,
     room: tokio::sync::Mutex<Option<Arc<Room>>>,
+    trying: tokio::sync::Mutex<()>,
+    pub stream_version: tokio::sync::OnceCell<u32>,
     /// The last check, and until when it counts.
     support: Mutex<Option<(Support, Instant)>>,
     engine: Mutex<Option<EngineFacts>>,
@@ -91,6 +95,8 @@ impl Pool {
             folders,
             named: named_pool,
             room: tokio::sync::Mutex::default(),
+            trying: tokio::sync::Mutex::default(),
+            stream_version: tokio::sync::OnceCell::new(),
             support: Mutex::default(),
             engine: Mutex::default(),
             datasets: Mutex::default(),
@@ -124,6 +130,11 @@ impl Pool {
         Gate::read(&self.0.folders, project)
     }
 
+    /// Whether this host serves the data of any project. This reads only memory.
+    pub fn has_open_data(&self) -> bool {
+        names(&self.0.folders.run.join("open")).is_ok_and(|projects| !projects.is_empty())
+    }
+
     /// Whether closing the data has stopped this run of a container. `started_at` is the Engine's `State.StartedAt`, unparsed.
     pub fn was_fenced(&self, container_id: &str, started_at: &str) -> bool {
         self.0.fenced.has(container_id, started_at)
@@ -149,6 +160,11 @@ impl Pool {
 
     pub(super) fn location_file(&self) -> PathBuf {
         self.0.folders.state().join("pool")
+    }
+
+    /// The pool, if this agent has used it.
+    pub(super) async fn attached_room(&self) -> Option<Arc<Room>> {
+        self.0.room.lock().await.clone()
     }
 
     /// The pool, mounted; `None` if the host has none.
@@ -177,15 +193,46 @@ impl Pool {
         Ok(Some(Arc::clone(known.insert(room))))
     }
 
-    /// The pool, which this creates if the host has none.
+    /// The pool, which this creates if the host has none. One without data has to pass a trial first.
     pub(super) async fn needed_room(&self) -> Result<Arc<Room>> {
-        if let Some(room) = self.room().await? {
-            return Ok(room);
+        let _trying = self.0.trying.lock().await;
+        let found = self.room().await;
+        match &found {
+            Ok(Some(room))
+                if names(&room.root)?.iter().any(|name| parse_dataset(name).is_some()) =>
+            {
+                return Ok(Arc::clone(room));
+            }
+            // The pool has worked before, and may have data.
+            Err(fault) if self.location_file().exists() => return Err(Fault(fault.0.clone())),
+            _ => {}
         }
-        if let Some(obstacle) = self.support().await.obstacle {
+        let support = self.support().await;
+        if let Some(obstacle) = support.obstacle {
             return Err(Fault::failed(obstacle));
         }
 
+        let tried = async {
+            let room = match found? {
+                Some(room) => room,
+                None => self.create_room().await?,
+            };
+            trial::run_in(&room).await.map(|()| room)
+        };
+        tried.await.inspect_err(|fault| {
+            if let StorageError::Failed(why) = &fault.0 {
+                let obstacle = Some(format!(
+                    "its pool doesn't work: {why}; set standby_pool to a folder on Btrfs"
+                ));
+                *self.0.support.lock() = Some((
+                    Support { obstacle, root: support.root },
+                    time::now() + FAILED_TRIAL_AGE_MAX,
+                ));
+            }
+        })
+    }
+
+    async fn create_room(&self) -> Result<Arc<Room>> {
         let creating = self.0.room.lock().await;
         match self.wanted_location().await? {
             location if location.exists() => {}
@@ -221,7 +268,9 @@ impl Pool {
 
     async fn attach(&self, location: &Location) -> Result<Arc<Room>> {
         Ok(Arc::new(match location {
-            Location::Folder(folder) => Room::in_folder(folder)?,
+            Location::Folder(folder) => {
+                Room::in_subvolume(folder, &self.0.folders.run.join("subvolume")).await?
+            }
             Location::File(image) => Room::in_file(image, &self.0.folders.run.join("pool")).await?,
         }))
     }

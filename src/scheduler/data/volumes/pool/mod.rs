@@ -12,7 +12,7 @@
 //! - **A subvolume gets its name when it is complete and synced.** Everything in `staging` may be deleted.
 //! - **A received snapshot stays read-only.** Services run on a snapshot of it, so it can be the parent of later changes.
 //! - **Nothing with content is hidden or replaced.** It becomes old data.
-//! - **The pool's file is never sparse, and never formatted twice.**
+//! - **The pool offers no more space than its disk can back, and is never formatted twice.**
 
 mod disk;
 mod docker;
@@ -35,6 +35,8 @@ mod snapshots;
 mod storage;
 mod support;
 mod transfer;
+mod trial;
+mod unsendable;
 mod upkeep;
 
 pub use gate::Gate;

@@ -10,15 +10,16 @@ use std::time::Duration;
 use base::atomic_file::{AtomicFile, sync_folder_of};
 use base::time;
 use bollard::errors::Error as EngineError;
-use bollard::query_parameters::StopContainerOptions;
+use bollard::query_parameters::{ListContainersOptions, StopContainerOptions};
 use engines::standby::{Dataset, StorageError};
+use fleet_types::labels;
 use fleet_types::standby::{Part, Rule, Standby};
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::disk;
-use super::docker::is_alive;
+use super::docker::{is_alive, label, name_of};
 use super::fault::{Fault, Result};
 use super::gate::Opened;
 use super::job::Job;
@@ -141,6 +142,7 @@ impl Job {
             Part::Path(path) => {
                 let path = resolve(Path::new(path))?;
                 if !self.is_mounted_at(&path)? {
+                    self.check_unused(shelf, &path).await?;
                     self.occupy(&path, &data).await?;
                     run("mount --bind", &[&data, &path]).await?;
                 }
@@ -148,6 +150,31 @@ impl Job {
             }
             Part::Anonymous { .. } => Ok(()),
         }
+    }
+
+    /// Fails if a path has data that a container of another project mounts. That one would get this project's data.
+    async fn check_unused(&self, shelf: &Shelf, path: &Path) -> Result {
+        if !disk::has_content(path)? {
+            return Ok(());
+        }
+
+        let options = ListContainersOptions { all: true, ..Default::default() };
+        for container in shelf.engine.list_containers(Some(options)).await? {
+            let mut sources =
+                container.mounts.iter().flatten().filter_map(|mount| mount.source.as_ref());
+            let is_own = label(&container, labels::PROJECT) == Some(&self.dataset.project);
+            if !is_own
+                && sources.any(|source| {
+                    resolve(Path::new(source)).is_ok_and(|real| real.starts_with(path))
+                })
+            {
+                let name = name_of(&container);
+                return Err(Fault::failed(format!(
+                    "it has the data of the container {name}; give that another path"
+                )));
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn close(&self) -> Result {

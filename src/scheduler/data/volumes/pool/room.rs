@@ -1,12 +1,17 @@
 //! The pool's file system: creates and mounts its file, makes that grow, and says when it is too full.
 //!
-//! Btrfs divides a disk into chunks for data and for metadata. It fails when it needs a chunk and no space is unallocated,
-//! whatever `df` shows. So the file grows by its unallocated space.
+//! The file system is as large as the disk allows, so that services see the disk's free space. But the file takes only its *reserved*
+//! beginning of the disk: what Btrfs has allocated, and some headroom. A write beyond that would fail on a full disk with an I/O error.
+//! So the file system shrinks towards the reserved part as the disk fills, and services get the usual error for a lack of space.
+//!
+//! Btrfs divides a disk into chunks for data and for metadata, from its beginning on. It fails when it needs a chunk and no space is
+//! unallocated, whatever `df` shows. So the reserved part grows by its unallocated space.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustix::fs::{CWD, FallocateFlags, RenameFlags};
@@ -25,6 +30,12 @@ const GIB: u64 = 1 << 30;
 const POOL_BYTES_MIN: u64 = 256 * MIB;
 /// Btrfs has little use for less.
 const STEP_BYTES_MIN: u64 = 32 * MIB;
+/// ext4 has no files of 16 TiB.
+const FILE_BYTES_MAX: u64 = 15 << 40;
+/// The least size of new chunks that the kernel takes. Its default would reserve gigabytes for a small project.
+const CHUNK_BYTES: u64 = 256 * MIB;
+/// The extension of the file beside the pool's with the length of the reserved part. Without it, all is reserved.
+const RESERVED: &str = "reserved";
 /// The time between two checks of the space during a copy.
 const COPY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -44,7 +55,20 @@ impl Space {
 
     /// What the standby may take of this disk. The rest is for images, logs and other volumes.
     fn spare(self) -> u64 {
-        self.free.saturating_sub((self.size / 20).min(2 * GIB))
+        self.free.saturating_sub(self.margin())
+    }
+
+    fn margin(self) -> u64 {
+        (self.size / 20).min(2 * GIB)
+    }
+
+    /// The new size of a file system on this disk, if the present one is too far from what the disk can back.
+    fn resized(self, present: u64, reserved: u64) -> Option<u64> {
+        let wanted = (reserved + self.spare() / MIB * MIB).min(FILE_BYTES_MAX.max(reserved));
+        let is_too_large = present > reserved + self.free.saturating_sub(self.margin() / 2);
+        let is_too_small =
+            present < reserved || present + (self.margin() / 2).max(STEP_BYTES_MIN) < wanted;
+        (is_too_large || is_too_small).then_some(wanted)
     }
 
     /// How much a pool of this size keeps unallocated, on this disk.
@@ -70,17 +94,47 @@ pub(super) struct Room {
     device: PathBuf,
     /// The folder in which the kernel counts the chunks.
     counters: Option<PathBuf>,
-    growing: Mutex<()>,
+    /// The length of the reserved part of the file.
+    reserved: AtomicU64,
+    /// Held while the pool changes its size. The value says whether the agent stops.
+    growing: Mutex<bool>,
 }
 
 impl Room {
     /// A pool in a folder of a Btrfs file system.
-    pub(super) fn in_folder(root: &Path) -> Result<Self> {
+    fn in_folder(root: &Path) -> Result<Self> {
         let root = root.canonicalize()?;
         let around = Mount::all()?.into_iter().filter(|mount| root.starts_with(&mount.point));
         let mount = around.max_by_key(|mount| mount.point.as_os_str().len());
         let device = mount.map_or_default(|mount| mount.device);
-        Ok(Self { root, image: None, counters: counters(&device), device, growing: Mutex::new(()) })
+        Ok(Self {
+            root,
+            image: None,
+            counters: counters(&device),
+            device,
+            reserved: u64::MAX.into(),
+            growing: Mutex::new(false),
+        })
+    }
+
+    /// A pool that is a subvolume. `btrfs receive` finds no parent below a bind mount of a plain folder, so the pool is then mounted
+    /// at `point` by itself.
+    pub(super) async fn in_subvolume(root: &Path, point: &Path) -> Result<Self> {
+        /// The inode at the top of each subvolume.
+        const TOP: u64 = 256;
+        let real = root.canonicalize()?;
+        let around = Mount::all()?.into_iter().filter(|mount| real.starts_with(&mount.point));
+        let mount = around.max_by_key(|mount| mount.point.as_os_str().len());
+        if mount.is_none_or(|mount| fs::metadata(mount.point).is_ok_and(|top| top.ino() == TOP)) {
+            return Self::in_folder(root);
+        }
+
+        disk::create_private(point)?;
+        let point = point.canonicalize()?;
+        if !Mount::all()?.iter().any(|mount| mount.point == point) {
+            run("mount --bind", &[&real, &point]).await?;
+        }
+        Self::in_folder(&point)
     }
 
     /// Mounts the pool's file at `point`, unless an earlier run of the agent has done that.
@@ -91,7 +145,10 @@ impl Room {
             run("mount -t btrfs -o loop,noatime,nodiscard", &[&image, &point]).await?;
         }
         fs::set_permissions(&point, Permissions::from_mode(0o700))?;
-        let room = Self { image: Some(image.to_owned()), ..Self::in_folder(&point)? };
+        let reserved: Option<u64> = disk::read_json(&image.with_extension(RESERVED))?;
+        let reserved = reserved.unwrap_or(fs::metadata(image)?.len()).into();
+        let room = Self { image: Some(image.to_owned()), reserved, ..Self::in_folder(&point)? };
+        room.limit_chunks();
 
         // Without direct I/O, the kernel caches all data twice. Some file systems don't offer it.
         if let Err(fault) = run("losetup --direct-io=on", &[&room.device]).await {
@@ -115,11 +172,18 @@ impl Room {
         let size = space.growth(0, 0, 64 * MIB).max(POOL_BYTES_MIN);
         let formatted = async {
             rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size)?;
-            run("mkfs.btrfs --quiet --nodiscard --label portolan", &[&new]).await
+            // Each sync writes whole nodes, and by default twice. The other host has the second copy.
+            let node = rustix::param::page_size().to_string();
+            run(
+                "mkfs.btrfs --quiet --nodiscard --label portolan --metadata single --nodesize",
+                &[&node, &new],
+            )
+            .await
         };
         formatted.await.inspect_err(|_| drop(remove_all(&new)))?;
 
         file.sync_all()?;
+        remove_all(&image.with_extension(RESERVED))?;
         rustix::fs::renameat_with(CWD, &new, CWD, image, RenameFlags::NOREPLACE)?;
         tracing::info!(?image, size, "created the pool for standbys");
         Ok(disk::sync_all(folder)?)
@@ -134,64 +198,98 @@ impl Room {
         fs::read_to_string(self.counters.as_ref()?.join(name)).ok()?.trim().parse().ok()
     }
 
-    /// The free bytes, less those that are written but still in memory.
+    /// The space in the reserved part, less the bytes that are written but still in memory.
     fn space(&self) -> io::Result<Space> {
         let Space { size, free } = Space::of(&self.root)?;
         let pending = self.counter("data/bytes_may_use").unwrap_or(0);
-        Ok(Space { size, free: free.saturating_sub(pending) })
+        let reserved = size.min(self.reserved.load(Ordering::Relaxed));
+        Ok(Space { size: reserved, free: free.saturating_sub(pending + size - reserved) })
     }
 
-    fn unallocated(&self, space: Space) -> u64 {
+    /// The bytes in chunks.
+    fn allocated(&self) -> io::Result<u64> {
         let kinds = ["data/disk_total", "metadata/disk_total", "system/disk_total"];
         let allocated: Option<u64> = kinds.into_iter().map(|name| self.counter(name)).sum();
-        allocated.map_or(space.free, |allocated| space.size.saturating_sub(allocated))
+        allocated.map_or_else(|| Space::of(&self.root).map(|space| space.size - space.free), Ok)
     }
 
-    /// Makes the pool's file as large as its headroom and `coming` more bytes need, as far as its disk allows.
+    /// Reserves as much as the headroom and `coming` more bytes need, as far as the disk allows, and fits the file system to the disk.
     pub(super) async fn grow(&self, coming: u64) -> Result {
         let Some(image) = &self.image else { return Ok(()) };
-        let _growing = self.growing.lock().await;
-        let pool = self.space()?;
-        let disk = Space::of(image)?;
-        let found = fs::metadata(image)?;
+        let is_resting = self.growing.lock().await;
+        let grown = self.reserve_more(image, coming);
 
-        // The file is larger than its file system after a crash between these steps.
-        let growth = disk.growth(pool.size, self.unallocated(pool), coming);
-        let size = found.len().max(pool.size + growth);
-        let is_growing = size >= pool.size + STEP_BYTES_MIN;
-        // `fstrim` punches holes into the file.
-        let holes = found.len().saturating_sub(found.blocks() * 512);
-        if is_growing || (MIB..disk.spare()).contains(&holes) {
+        let reserved = self.reserved.load(Ordering::Relaxed);
+        let least = reserved.max(self.allocated()?);
+        let disk = Space::of(image)?;
+        let disk = if *is_resting { Space { free: 0, ..disk } } else { disk };
+        let Some(size) = disk.resized(Space::of(&self.root)?.size, least) else {
+            return grown;
+        };
+        if size > fs::metadata(image)?.len() {
+            disk::write_json(&image.with_extension(RESERVED), &reserved)?;
             let file = File::options().write(true).open(image)?;
-            rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size)?;
+            file.set_len(size)?;
             file.sync_all()?;
         }
-        if is_growing {
-            run("losetup --set-capacity", &[&self.device]).await?;
-            run("btrfs filesystem resize max", &[&self.root]).await?;
-            tracing::info!(size, "the pool for standbys has grown");
+        run("losetup --set-capacity", &[&self.device]).await?;
+        run("btrfs filesystem resize", &[&size.to_string(), &self.root]).await?;
+        self.limit_chunks();
+        grown
+    }
+
+    /// Shrinks the file system to the reserved part, because nobody will watch the disk.
+    pub(super) async fn rest(&self) -> Result {
+        *self.growing.lock().await = true;
+        self.grow(0).await
+    }
+
+    /// Kernels before 5.19 lack this setting. A small file system refuses it, and has small chunks anyway.
+    fn limit_chunks(&self) {
+        let Some(counters) = &self.counters else { return };
+        for kind in ["data", "metadata"] {
+            drop(fs::write(counters.join(kind).join("chunk_size"), CHUNK_BYTES.to_string()));
         }
-        Ok(())
+    }
+
+    fn reserve_more(&self, image: &Path, coming: u64) -> Result {
+        let (disk, reserved) = (Space::of(image)?, self.reserved.load(Ordering::Relaxed));
+        let allocated = self.allocated()?;
+        let beyond = coming.saturating_add(allocated.saturating_sub(reserved));
+        let growth = disk.growth(reserved, reserved.saturating_sub(allocated), beyond);
+        // `fstrim` punches holes into the file.
+        let holes = reserved.saturating_sub(fs::metadata(image)?.blocks() * 512);
+        let start = if (MIB..disk.spare()).contains(&holes) { 0 } else { reserved };
+        let end = reserved + growth;
+        if start == end {
+            return Ok(());
+        }
+
+        // XFS wants room for the whole range of a call, even if the file has it already.
+        let file = File::options().write(true).open(image)?;
+        for offset in
+            (start..end).step_by(usize::try_from(STEP_BYTES_MIN).map_err(io::Error::other)?)
+        {
+            rustix::fs::fallocate(
+                &file,
+                FallocateFlags::empty(),
+                offset,
+                STEP_BYTES_MIN.min(end - offset),
+            )?;
+        }
+        file.sync_all()?;
+        self.reserved.store(end, Ordering::Relaxed);
+        Ok(disk::write_json(&image.with_extension(RESERVED), &end)?)
     }
 
     /// Fails unless `coming` more bytes leave the room that the writable data needs.
     pub(super) async fn reserve(&self, coming: u64) -> Result {
-        self.keep_free(coming, 2).await
-    }
-
-    /// Fails if the writable data is about to run out of room.
-    pub(super) async fn check_not_full(&self) -> Result {
-        self.keep_free(0, 4).await
-    }
-
-    /// `share` is the fraction of the headroom that has to stay free.
-    async fn keep_free(&self, coming: u64, share: u64) -> Result {
         let path = self.image.as_ref().unwrap_or(&self.root);
         let disk = Space::of(path)?;
         let pool = self.space()?;
-        let needed = coming.saturating_add(disk.headroom(pool.size).min(2 * GIB) / share);
+        let needed = coming.saturating_add(disk.headroom(pool.size).min(2 * GIB) / 2);
 
-        // The file never shrinks, so it doesn't grow for data that won't fit anyway.
+        // The reserved part never shrinks, so it doesn't grow for data that won't fit anyway.
         if pool.free.saturating_add(disk.spare()) >= needed {
             let grown = self.grow(coming).await;
             if self.space()?.free >= needed {
@@ -247,6 +345,26 @@ fn counters(device: &Path) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_file_system_promises_no_more_than_the_disk_has() {
+        let disk = |free| Space { size: 100 * GIB, free: free * GIB };
+        for (free, present, expected) in [
+            (50, 3, Some(51)),
+            (50, 51, None),
+            (49, 51, None),
+            (48, 51, Some(49)),
+            (1, 4, Some(3)),
+            (0, 3, None),
+            (0, 2, Some(3)),
+        ] {
+            assert_eq!(
+                disk(free).resized(present * GIB, 3 * GIB),
+                expected.map(|size| size * GIB),
+                "{free}, {present}"
+            );
+        }
+    }
 
     #[test]
     fn the_pool_grows_in_steps_and_leaves_a_reserve() {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use engines::standby::StorageError;
 use fleet_types::standby::SnapshotId;
 
 use super::disk;
@@ -17,7 +16,7 @@ use crate::files::present;
 impl Job {
     pub(super) async fn snapshot(&self, mut id: SnapshotId) -> Result<SnapshotId> {
         let live = self.live(id.epoch).await?;
-        let (room, home) = self.needed_home().await?;
+        let (_, home) = self.needed_home().await?;
         let mut own = home.snapshots()?;
         own.retain(|snapshot| snapshot.epoch == id.epoch);
 
@@ -29,14 +28,7 @@ impl Job {
             id.at_ms = id.at_ms.max(newest.at_ms + 1);
         }
 
-        // Snapshots keep overwritten data, and the services need that room more.
-        if let Err(fault) = room.check_not_full().await {
-            if matches!(fault.0, StorageError::Full(_)) {
-                delete(&home, &own).await?;
-            }
-            return Err(fault);
-        }
-
+        // A full pool gets a snapshot too. The common parent keeps deleted data until a later one is confirmed.
         let staging = new_staging(&home).await?;
         run("btrfs subvolume snapshot -r", &[&live, &staging.join(DATA)]).await?;
         // Checking first would miss a subvolume that appears in between, and writes in it change no generation here.

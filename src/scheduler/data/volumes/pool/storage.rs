@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::fault::Result;
 use super::handle::Pool;
 use super::job::{Job, on_thread};
-use super::{disk, mounts, old_data, opening, snapshots};
+use super::{disk, mounts, old_data, opening, own_path, snapshots, transfer};
 use crate::files::present;
 
 type Answer<'a, T = ()> = BoxFuture<'a, std::result::Result<T, StorageError>>;
@@ -50,6 +50,9 @@ impl Job {
         let note = present(fs::read(self.notes.join(NOTE)))?.unwrap_or_default();
         let mut contents = Contents { note, is_open: self.is_open(), ..Contents::default() };
         if let Some(home) = self.home().await? {
+            // The kernel tells its version only once a pool is mounted.
+            contents.stream_version =
+                *self.pool.0.stream_version.get_or_init(transfer::stream_version).await;
             contents.live_epoch = home.live_epoch()?;
             contents.snapshots = home.snapshots()?;
             contents.old_data = old_data::volume_names(&home)?;
@@ -59,12 +62,21 @@ impl Job {
 }
 
 fn is_present(path: &Path) -> bool {
-    path.is_file() || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())
+    path.is_file() && !own_path::is_placeholder(path).unwrap_or(false)
+        || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 impl Storage for Pool {
     fn keep(&self) -> BoxFuture<'_, Infallible> {
         Box::pin(self.run_upkeep())
+    }
+
+    fn rest(&self) -> Answer<'_> {
+        let pool = self.clone();
+        Box::pin(on_thread(async move || match pool.attached_room().await {
+            Some(room) => room.rest().await,
+            None => Ok(()),
+        }))
     }
 
     fn open_datasets(&self) -> Answer<'_, Vec<Dataset>> {
@@ -118,9 +130,12 @@ impl Storage for Pool {
         dataset: &'a Dataset,
         snapshot: SnapshotId,
         parent: Option<SnapshotId>,
+        stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a> {
-        let sent = async move { Job::new(self, dataset)?.send(snapshot, parent, to).await };
+        let sent = async move {
+            Job::new(self, dataset)?.send(snapshot, parent, stream_version, to).await
+        };
         Box::pin(async { sent.await.map_err(|fault| fault.0) })
     }
 

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use engines::standby::StorageError;
 use fleet_types::standby::SnapshotId;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::process::ChildStdin;
 
-use super::disk;
 use super::fault::{Fault, Result};
 use super::job::{Job, clear_staging, new_staging, on_thread};
 use super::layout::{DATA, Home, names};
-use super::programs::{Subvolume, check, command, message, spawn};
+use super::programs::{Subvolume, check, command, message, run, spawn};
 use super::room::Room;
+use super::{disk, unsendable};
 
 const BUFFER_BYTES: usize = 128 << 10;
 /// The receiver checks the pool's room after so many bytes.
@@ -31,6 +32,36 @@ fn lacks_parent() -> Fault {
     Fault(StorageError::Mismatch("the host no longer has that snapshot".to_owned()))
 }
 
+/// Says what the kernel's failure to send a snapshot means. This blocks.
+fn explain(why: String, snapshot: &Path, has_parent: bool) -> StorageError {
+    if why.contains("Input/output error") {
+        StorageError::Damaged(unsendable::find(snapshot, true).unwrap_or(why))
+    } else if why.contains("File name too long") {
+        StorageError::Failed(unsendable::find(snapshot, false).unwrap_or(why))
+    } else if has_parent {
+        // A kernel that can't compare two snapshots would fail with this parent for ever.
+        StorageError::Mismatch(why)
+    } else {
+        StorageError::Failed(why)
+    }
+}
+
+/// The highest version of the stream that the kernel and the program know. With version 2, recent kernels send a hole without its zeros.
+pub(super) async fn stream_version() -> u32 {
+    let of_kernel = std::fs::read_to_string("/sys/fs/btrfs/features/send_stream_version");
+    let printed = run("btrfs --version", &[]).await.unwrap_or_default();
+    let mut numbers = printed
+        .split(|sign: char| !sign.is_ascii_digit())
+        .filter_map(|word| word.parse::<u32>().ok());
+    // Earlier programs fail on some commands of version 2.
+    let is_known = numbers.next().zip(numbers.next()) >= Some((6, 2));
+    if is_known {
+        of_kernel.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(1).min(2)
+    } else {
+        1
+    }
+}
+
 /// A snapshot that is arriving.
 #[derive(Clone)]
 struct Arrival {
@@ -44,21 +75,26 @@ impl Job {
         self,
         snapshot: SnapshotId,
         parent: Option<SnapshotId>,
+        stream_version: u32,
         to: &mut (dyn AsyncWrite + Send + Unpin),
     ) -> Result {
         let started = on_thread(async move || {
             let home = self.home().await?.filter(|home| home.snapshot(snapshot).exists());
             let home = home.ok_or_else(|| Fault::failed("the host lacks the snapshot to send"))?;
             let mut command = command(SEND);
+            if stream_version > 1 {
+                command.arg("--proto").arg(stream_version.to_string());
+            }
             if let Some(parent) = parent.map(|parent| home.snapshot(parent).join(DATA)) {
                 if !parent.exists() {
                     return Err(lacks_parent());
                 }
                 command.arg("-p").arg(parent);
             }
-            spawn(command.arg(home.snapshot(snapshot).join(DATA)).stdout(Stdio::piped()))
+            let source = home.snapshot(snapshot).join(DATA);
+            Ok((spawn(command.arg(&source).stdout(Stdio::piped()))?, source))
         });
-        let mut child = started.await.map_err(Fault)?;
+        let (mut child, source) = started.await.map_err(Fault)?;
 
         let output = child.stdout.take();
         let pump = async move {
@@ -76,11 +112,12 @@ impl Job {
         let errors = message(child.stderr.take());
         let ((), errors) = tokio::try_join!(pump, async { Ok(errors.await) })?;
         match check(SEND, child.wait().await?, &errors) {
-            // A kernel that can't compare two snapshots would fail with this parent for ever.
-            Err(Fault(StorageError::Failed(why)))
-                if parent.is_some() && why.contains("send ioctl failed") =>
-            {
-                Err(Fault(StorageError::Mismatch(why)))
+            Err(Fault(StorageError::Failed(why))) if why.contains("send ioctl failed") => {
+                Err(Fault(
+                    on_thread(async move || Ok(explain(why, &source, parent.is_some())))
+                        .await
+                        .map_err(Fault)?,
+                ))
             }
             other => other,
         }
@@ -171,12 +208,13 @@ impl Arrival {
         }
         disk::sync_all(&self.staging)?;
 
-        // An earlier attempt may have succeeded without its sender learning that.
+        // A snapshot with this id may be damaged. It then goes with the staging folder.
         let place = self.home.snapshot(snapshot);
-        if !place.join(DATA).exists() {
-            disk::rename(&self.staging, &place)?;
+        if place.join(DATA).exists() {
+            renameat_with(CWD, &self.staging, CWD, &place, RenameFlags::EXCHANGE)?;
+            return Ok(disk::sync_all(&place)?);
         }
-        Ok(())
+        Ok(disk::rename(&self.staging, &place)?)
     }
 }
 
