@@ -314,7 +314,7 @@ async fn assert_confined(site: &Site, manager: &Token, query: &str, deployer: &T
 
 async fn snapshot_has(site: &Site, caller: &Token, wanted: &Token) -> bool {
     let (packed, mut plain) =
-        (send(site, &caller.secret, "GET", "/v1/snapshot").await.body, Vec::new());
+        (send(site, &caller.secret, "GET", "/v1/snapshot?partial").await.body, Vec::new());
     flate2::read::GzDecoder::new(packed.as_slice()).read_to_end(&mut plain).unwrap();
     String::from_utf8_lossy(&plain).contains(&wanted.secret)
 }
