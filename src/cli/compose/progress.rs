@@ -63,7 +63,7 @@ pub(super) async fn carry_out_in_style(
         ChangeRequest::new(
             &request.project,
             Change::Down { volumes: false, only: None },
-            request.manner.clone(),
+            request.manner,
         )
     });
     let Some((sent, report)) = request.send_with_report(fleet).await? else { return Ok(None) };

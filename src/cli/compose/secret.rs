@@ -377,7 +377,7 @@ impl Set {
         let bytes = bytes.with_context(|| format!("Error reading {name}"))?;
 
         let options = invocation.options(&[])?;
-        let formats = formats_of(&options.current_dir.join(path), &options);
+        let formats = formats_of(&whole_path(path, &options), &options);
         let is_raw = formats.iter().flatten().any(|format| format == "raw");
         let mut variables =
             compose::read_env_file(&name, bytes, is_raw, &all_variables().collect())?;
@@ -395,7 +395,8 @@ impl Set {
             bail!("{name} has no variables, so nothing was stored");
         }
 
-        let is_named_by_none = formats.is_some_and(|formats| formats.is_empty());
+        let is_named_by_none = formats.as_ref().is_some_and(Vec::is_empty)
+            || formats.is_none() && Path::new(&file_in_project(path, &options)).is_absolute();
         // No service reads standard input or a pipe, so their variables reach only the services that name them.
         let file = if is_stdin || path == Path::new("/dev/stdin") || !path.is_file() {
             None
@@ -437,13 +438,26 @@ fn formats_of(path: &Path, options: &compose::Options) -> Option<Vec<String>> {
     )
 }
 
-/// The path by which a service's `env_file` would name the file. One from elsewhere stands for `.env`.
+/// The absolute path of a file without `..`, as the loader has those of `env_file`.
+fn whole_path(path: &Path, options: &compose::Options) -> PathBuf {
+    let mut whole = PathBuf::new();
+    for part in options.current_dir.join(path).components() {
+        if part == std::path::Component::ParentDir {
+            whole.pop();
+        } else {
+            whole.push(part);
+        }
+    }
+    whole
+}
+
+/// The path by which a service's `env_file` would name the file. One from elsewhere has its whole path.
 fn file_in_project(path: &Path, options: &compose::Options) -> String {
     let folder = compose::project_folder(options).unwrap_or_else(|_| options.current_dir.clone());
-    let whole: PathBuf = options.current_dir.join(path).components().collect();
+    let whole = whole_path(path, options);
     match whole.strip_prefix(folder) {
         Ok(inner) if !inner.starts_with("..") => inner.to_string_lossy().into_owned(),
-        _ => DEFAULT_FILE.to_owned(),
+        _ => whole.to_string_lossy().into_owned(),
     }
 }
 
@@ -477,6 +491,17 @@ fn read(from: impl Read, limit: usize) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_file_outside_of_the_project_keeps_its_own_path() {
+        let options =
+            compose::Options { current_dir: "/missing/shop".into(), ..compose::Options::default() };
+        for (path, expected) in
+            [("db/../db.env", "db.env"), ("../stripe.env", "/missing/stripe.env")]
+        {
+            assert_eq!(super::file_in_project(std::path::Path::new(path), &options), expected);
+        }
+    }
+
     #[test]
     fn only_the_file_of_a_stage_stands_for_the_default_one() {
         for (name, expected) in [

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use access::Identity;
 use base::lifecycle::Tasks;
 use bollard::models::ContainerInspectResponse;
 use host::Boot;
@@ -15,8 +14,6 @@ use tokio::time::sleep;
 use super::local::LocalNode;
 use super::tunnels::FILES;
 
-/// How long containers with data wait for the servers. After that, a longer outage is worse than the small risk of an older disk.
-const SERVERS_WAIT: Duration = Duration::from_mins(1);
 /// The time between two looks at whether the Engine still runs. No worker fails over in so short a time.
 const ENGINE_PAUSE: Duration = Duration::from_secs(5);
 /// The same while it is gone.
@@ -32,18 +29,13 @@ pub(super) fn start_containers(local: &LocalNode, overlay: &Overlay, tasks: &Tas
     let is_booting = boot.is_under_way();
     overlay.set_booting(is_booting);
 
-    let (data_dir, identity, overlay) =
-        (local.data_dir.clone(), local.identity.clone(), overlay.clone());
+    let (data_dir, overlay) = (local.data_dir.clone(), overlay.clone());
     tasks.spawn_until_shutdown(async move {
         if is_booting {
             await_engine(&overlay).await;
         }
         Boot::pass();
-        tokio::join!(
-            start_unguarded(&overlay, &boot),
-            start_without_servers(&overlay, boot.clone(), &identity, &data_dir),
-            follow_engine(&overlay, data_dir.clone()),
-        );
+        tokio::join!(start_unguarded(&overlay, &boot), follow_engine(&overlay, data_dir),);
     });
 }
 
@@ -71,28 +63,6 @@ pub(super) async fn open_gate(
 async fn await_engine(overlay: &Overlay) {
     Box::pin(docker::await_engine(overlay)).await;
     overlay.set_booting(false);
-}
-
-async fn start_without_servers(
-    overlay: &Overlay,
-    boot: Boot,
-    identity: &Identity,
-    data_dir: &Path,
-) {
-    sleep(SERVERS_WAIT).await;
-    let is_alone = || identity.report().is_some_and(|report| !report.is_confirmed);
-    if boot.has_data() && is_alone() {
-        tracing::warn!("no server answers, so containers start without a check of their data");
-        // A start may be tried for minutes. Once a server has answered, the reconciler decides.
-        let Ok(rest) = spawn_blocking(move || boot.without_servers()).await else { return };
-        let is_left = |container: &_| rest.guards(container) || !is_alone();
-        let gate = Gate::in_folder(data_dir);
-        // The gate of a host that makes backups stays closed.
-        if !gate.is_closed() {
-            open_gate(&gate, &is_left).await;
-        }
-        Box::pin(docker::restart_refused(overlay, &is_left)).await;
-    }
 }
 
 /// An Engine that starts again has the same data, but its workers may run elsewhere if the host was also cut off.

@@ -13,10 +13,12 @@ use fleet_types::template::Template;
 use fleet_types::{NotedVariables, Service};
 use serde_json::Value;
 
-use super::mounts::written_sources;
-
-/// Parts of the names of variables whose defaults are not meant for production: secrets, and the addresses of data.
-const VITAL: &str = "AUTH CREDENTIAL KEY PASS PW SALT SECRET TOKEN ADDR BUCKET DATABASE DB DSN ENDPOINT ENV HOST SERVER URI URL";
+/// Words in the names of variables that only change what a program logs. Any other default may be wrong for production.
+const HARMLESS: [&str; 4] = ["DEBUG", "LOG", "TRACE", "VERBOSE"];
+/// Parts of the names and the values of variables that lead to a database.
+const DATABASE_NAMES: [&str; 7] =
+    ["DATABASE", "DATASOURCE", "DB", "DSN", "MYSQL", "PGHOST", "POSTGRES"];
+const DATABASE_SCHEMES: [&str; 5] = ["jdbc:", "mariadb:", "mongodb", "mysql", "postgres"];
 
 /// Adds the variables that the service `old` has had a value for, and that the sender lacks. `templates` are its old and its
 /// new one. The old one is empty after `down`.
@@ -43,14 +45,8 @@ pub(super) fn add_lost_variables(
             harms.add(Harm::EmptiedVariable, variable, name);
         }
     }
-    // The default may be an older image, or another folder.
-    let [before, after] = templates;
-    let is_down = before.request.is_empty();
-    let keeps_data = old.image.name == after.image.name
-        && (is_down || written_sources(before).eq(written_sources(after)));
     for variable in noted.used.intersection(&unset.defaulted) {
-        let is_meant = keeps_data && is_own_override(noted, variable, unset);
-        if !noted.like_default.contains(variable) && !is_meant {
+        if !noted.like_default.contains(variable) && !is_own_override(noted, variable, unset) {
             harms.add(Harm::DefaultedVariable, variable, name);
         }
     }
@@ -61,7 +57,16 @@ fn is_own_override(noted: &NotedVariables, variable: &str, unset: &UnsetVariable
     let upper = variable.to_uppercase();
     noted.from_shell.get(variable) == Some(&unset.place)
         && !noted.from_secrets.contains(variable)
-        && !VITAL.split(' ').any(|part| upper.contains(part))
+        && upper.split('_').any(|word| HARMLESS.contains(&word))
+}
+
+/// See [`Service::names_database`].
+pub(super) fn names_database(template: &Template) -> bool {
+    environment(template).iter().any(|(name, value)| {
+        name.to_uppercase().split('_').any(|word| DATABASE_NAMES.contains(&word))
+            || value.contains("://")
+                && DATABASE_SCHEMES.iter().any(|scheme| value.starts_with(scheme))
+    })
 }
 
 /// An earlier release has noted no names. So the container's own variables have to show the loss.
@@ -88,6 +93,23 @@ fn environment(template: &Template) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_or_an_address_shows_a_database() {
+        for (line, expected) in [
+            ("WORDPRESS_DB_HOST=x", true),
+            ("STORE=postgresql://x", true),
+            ("DEBUG=mysql", false),
+            ("API=https://x", false),
+        ] {
+            let request = [("Env".to_owned(), serde_json::json!([line]))].into_iter().collect();
+            assert_eq!(
+                names_database(&Template { request, ..Template::default() }),
+                expected,
+                "{line}"
+            );
+        }
+    }
 
     /// The other rules are tested from Compose files, in the crate `deploy`.
     #[test]

@@ -39,6 +39,8 @@ pub(super) fn start_cluster_with(hosts: &[&Host], servers: usize, setting: &str)
         start(at, &format!("join {line}"));
     }
     wait_for_cluster(hosts[0], hosts.len(), servers);
+    // Most tests set a variable for one command, and then go back to the file's default. The oldest releases have no guard.
+    hosts[0].try_run("portolan secret guard off");
 }
 
 pub(super) fn wait_for_cluster(server: &Host, hosts: usize, servers: usize) {

@@ -7,7 +7,7 @@
 //! An edit is written last, when the server has agreed to the deployment, so that a refused command changes no file.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use engines::files::{Arrival, Destination, Difference, Kind, Offer, Remote, Request, Tree};
@@ -100,10 +100,8 @@ impl Files<'_> {
                     continue;
                 }
                 Difference::Unedited => {}
-                // A former home host still has the data from before the move. From now on, a change of it is noticed.
-                Difference::Unrelated
-                    if has_standby || self.is_on_host() && Path::new(&data.source).is_dir() =>
-                {
+                // A former active host may have old data there. From now on, a change of it is noticed.
+                Difference::Unrelated if has_standby => {
                     let text =
                         format!("{name} is not sent, because {place} has content of its own");
                     (self.notify)(Notice::Warning(&text));
@@ -128,10 +126,6 @@ impl Files<'_> {
             (self.notify)(Notice::Path { name, text: &text });
         }
         Ok(edits)
-    }
-
-    fn is_on_host(&self) -> bool {
-        self.snapshot.hosts.hosts.contains_key(&crate::author::machine())
     }
 
     async fn compare(

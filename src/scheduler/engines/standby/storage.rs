@@ -101,8 +101,7 @@ pub trait Storage: Send + Sync {
     fn send<'a>(
         &'a self,
         dataset: &'a Dataset,
-        snapshot: SnapshotId,
-        parent: Option<SnapshotId>,
+        snapshot_and_parent: (SnapshotId, Option<SnapshotId>),
         stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a>;

@@ -13,7 +13,6 @@ use bollard::models::ContainerInspectResponse;
 use fleet_types::labels;
 use host_data::volumes::Gate;
 
-use super::disks;
 use super::observe::label;
 use crate::runtime::Guarded;
 
@@ -60,11 +59,6 @@ impl Boot {
         drop(fs::create_dir_all(file.with_file_name("")).and_then(|()| fs::write(file, "")));
     }
 
-    /// Whether some container waits only for the check of its data.
-    pub fn has_data(&self) -> bool {
-        !self.guarded.with_data.is_empty()
-    }
-
     /// Whether some container needs a lease.
     pub fn has_workers(&self) -> bool {
         !self.guarded.fenced.is_empty()
@@ -74,19 +68,6 @@ impl Boot {
     #[must_use]
     pub fn only_workers(mut self) -> Self {
         self.guarded.with_data.clear();
-        self
-    }
-
-    /// Guards only what is known to be unsafe without the servers: the workers, and the containers that lack a disk. This blocks.
-    #[must_use]
-    pub fn without_servers(mut self) -> Self {
-        let Guarded { with_data, disks, .. } = &mut self.guarded;
-        with_data.retain(|name| {
-            disks.get(name).is_some_and(|own| {
-                let found = disks::look_at(own.keys().cloned().collect());
-                found.iter().any(|(path, found)| !own[path].is(found.as_ref()))
-            })
-        });
         self
     }
 
@@ -103,29 +84,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::runtime::Disk;
 
     #[test]
     fn the_note_of_the_last_agent_says_which_containers_are_guarded() {
         let folder = tempfile::tempdir().unwrap();
         let fenced = [("p".to_owned(), ["p-worker-1".to_owned()].into())].into();
-        let with_data = ["p-db-1", "p-files-1"].map(str::to_owned).into();
-        let disk = Disk { mount_point: "/missing".to_owned(), created: None };
-        let disks = [("p-files-1".to_owned(), [("/missing/data".to_owned(), disk)].into())].into();
-        write_guarded(folder.path(), &Guarded { fenced, with_data, disks }).unwrap();
+        let with_data = ["p-db-1".to_owned()].into();
+        write_guarded(folder.path(), &Guarded { fenced, with_data, ..Guarded::default() }).unwrap();
 
         let boot = Boot::read(folder.path());
-        for (name, expected) in [
-            ("p-worker-1", [true, true]),
-            ("p-db-1", [true, false]),
-            ("p-files-1", [true, true]),
-            ("p-web-1", [false, false]),
-        ] {
+        for (name, expected) in
+            [("p-worker-1", [true, true]), ("p-db-1", [true, false]), ("p-web-1", [false, false])]
+        {
             let container =
                 serde_json::from_value(json!({"Config": {"Labels": {labels::INSTANCE: name}}}))
                     .unwrap();
             assert_eq!(
-                [boot.guards(&container), boot.clone().without_servers().guards(&container)],
+                [boot.guards(&container), boot.clone().only_workers().guards(&container)],
                 expected,
                 "{name}"
             );

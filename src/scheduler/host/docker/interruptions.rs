@@ -70,7 +70,9 @@ impl Docker {
             (self.interruption_note(&report.id), report.started_at.clone(), engine.client.clone());
         let engine_runs = self.options.engine_runs;
         let ran = engine_runs.is_some_and(|runs| runs());
-        tokio::spawn(async move {
+        let mut noting = self.noting_stops.lock();
+        while noting.try_join_next().is_some() {}
+        noting.spawn(async move {
             write_stop(path.with_extension(BY_HAND), run.clone()).await;
             tokio::time::sleep(SHUTDOWN_MAX).await;
             // systemd starts a stopped Engine as soon as somebody connects to its socket.

@@ -114,6 +114,8 @@ pub struct Docker {
     sweeper: tokio::sync::Mutex<Sweeper>,
     /// Locked while the notes of content that is left behind are written or acted on.
     pub(super) leaving_behind: tokio::sync::Mutex<()>,
+    /// The tasks that note stops by hand.
+    pub(super) noting_stops: Mutex<tokio::task::JoinSet<()>>,
     pub(super) leased: tokio::sync::Mutex<super::leases::Leased>,
 }
 
@@ -131,6 +133,7 @@ impl Docker {
             meter,
             sweeper,
             leaving_behind: tokio::sync::Mutex::default(),
+            noting_stops: Mutex::default(),
             leased: tokio::sync::Mutex::default(),
         }
     }

@@ -456,9 +456,8 @@ impl Machine {
                 if held.is_restarted_by_engine(&self.pool) {
                     held.begin(&mut self.runs, &mut self.volumes, &mut self.pool, now);
                     // A real restart needs the agent, which then gives the container a lease.
-                    if let Some(run) = self.runs.last_mut() {
-                        run.leased_until = leased_until;
-                    }
+                    let last = self.runs.len() - 1;
+                    self.runs[last].leased_until = leased_until;
                 }
             }
         }

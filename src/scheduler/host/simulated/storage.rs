@@ -254,8 +254,7 @@ impl Storage for Disk {
     fn send<'a>(
         &'a self,
         dataset: &'a Dataset,
-        snapshot: SnapshotId,
-        parent: Option<SnapshotId>,
+        (snapshot, parent): (SnapshotId, Option<SnapshotId>),
         _stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a> {

@@ -348,7 +348,7 @@ impl Worker {
         let (mut writer, mut reader) = tokio::io::duplex(wire::FRAME_BYTES_MAX);
         let read = async {
             self.storage
-                .send(&self.dataset, offer.snapshot, offer.parent, version, &mut writer)
+                .send(&self.dataset, (offer.snapshot, offer.parent), version, &mut writer)
                 .await?;
             Ok::<_, SendError>(writer.shutdown().await?)
         };

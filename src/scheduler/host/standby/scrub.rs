@@ -41,7 +41,7 @@ impl Worker {
                 self.read(|state| state.contents.as_ref().map_or(0, |own| own.stream_version));
             match self
                 .storage
-                .send(&self.dataset, newest, None, version, &mut tokio::io::sink())
+                .send(&self.dataset, (newest, None), version, &mut tokio::io::sink())
                 .await
             {
                 Ok(()) => self.change(|state| {

@@ -121,10 +121,6 @@ fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) ->
 /// Whether a migration or the application itself may have changed its database, and no old replica has run on the result.
 fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
     let services = &view.project.services;
-    // A worker has no port, and nothing depends on it. It is not the one that migrates.
-    let is_application = !service.placement.ports.is_empty()
-        || !service.routes.is_empty()
-        || services.values().any(|other| other.depends_on.contains_key(name));
     let has_migration =
         service.has_pre_start || service.depends_on.keys().any(|other| view.is_job(other));
     // Many files name no dependency on the database.
@@ -133,7 +129,7 @@ fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> 
         copy.instance.rollout.predecessor.is_some()
             || view.is_outdated(copy.instance) && copy.report.phase.is_alive()
     };
-    (has_migration || is_application && has_database)
+    (has_migration || has_database || service.names_database)
         && !view.is_job(name)
         && has_left_previous(view, name, service)
         && !view.copies(name).iter().any(runs_old)

@@ -359,6 +359,7 @@ fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
     let (stateful, stateless) = (with_volume(), json!({"restart": "always"}));
     for (what, db, has_pre_start, replicas, is_rolled_back) in [
         ("it may have migrated", &stateful, false, 1, false),
+        ("a database elsewhere", &stateless, false, 1, false),
         ("no database", &stateless, false, 1, true),
         ("a migration of its own", &stateless, true, 1, false),
         ("an old replica runs", &stateful, false, 2, true),
@@ -366,7 +367,7 @@ fn a_failed_update_pauses_if_only_the_new_image_has_run_on_a_database() {
         let project = |version: u32| {
             let placement = json!({"ports": [{"number": 80, "protocol": "tcp"}]});
             let app = json!({"version": version, "image": {"id": format!("app:{version}")}, "replicas": replicas,
-                "placement": placement, "has_pre_start": has_pre_start});
+                "placement": placement, "has_pre_start": has_pre_start, "names_database": what == "a database elsewhere"});
             json!({"app": app, "db": db})
         };
         let mut fleet = Fleet::new(3);

@@ -166,6 +166,9 @@ pub struct Service {
     /// Whether its template has steps of `pre_start`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_pre_start: bool,
+    /// Whether its variables name a database, which may be outside of the project.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub names_database: bool,
     /// Whether its template has a `pre_stop`, so that `down` knows that without the files.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_pre_stop: bool,

@@ -128,8 +128,7 @@ impl Storage for Pool {
     fn send<'a>(
         &'a self,
         dataset: &'a Dataset,
-        snapshot: SnapshotId,
-        parent: Option<SnapshotId>,
+        (snapshot, parent): (SnapshotId, Option<SnapshotId>),
         stream_version: u32,
         to: &'a mut (dyn AsyncWrite + Send + Unpin),
     ) -> Answer<'a> {
