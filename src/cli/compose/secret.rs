@@ -395,8 +395,7 @@ impl Set {
             bail!("{name} has no variables, so nothing was stored");
         }
 
-        let is_named_by_none = formats.as_ref().is_some_and(Vec::is_empty)
-            || formats.is_none() && Path::new(&file_in_project(path, &options)).is_absolute();
+        let is_named_by_none = formats.is_some_and(|formats| formats.is_empty());
         // No service reads standard input or a pipe, so their variables reach only the services that name them.
         let file = if is_stdin || path == Path::new("/dev/stdin") || !path.is_file() {
             None
@@ -438,27 +437,20 @@ fn formats_of(path: &Path, options: &compose::Options) -> Option<Vec<String>> {
     )
 }
 
-/// The absolute path of a file without `..`, as the loader has those of `env_file`.
 fn whole_path(path: &Path, options: &compose::Options) -> PathBuf {
-    let mut whole = PathBuf::new();
-    for part in options.current_dir.join(path).components() {
-        if part == std::path::Component::ParentDir {
-            whole.pop();
-        } else {
-            whole.push(part);
-        }
-    }
-    whole
+    compose::StoredSecret::path_of(&options.current_dir, path)
 }
 
-/// The path by which a service's `env_file` would name the file. One from elsewhere has its whole path.
+/// The path by which a service's `env_file` would name the file. A relative one holds in every clone.
 fn file_in_project(path: &Path, options: &compose::Options) -> String {
     let folder = compose::project_folder(options).unwrap_or_else(|_| options.current_dir.clone());
     let whole = whole_path(path, options);
-    match whole.strip_prefix(folder) {
-        Ok(inner) if !inner.starts_with("..") => inner.to_string_lossy().into_owned(),
-        _ => whole.to_string_lossy().into_owned(),
-    }
+    let mut above =
+        folder.ancestors().enumerate().filter(|(steps, _)| *steps == 0 || path.is_relative());
+    let relative = above.find_map(|(steps, top)| {
+        Some(Path::new(&"../".repeat(steps)).join(whole.strip_prefix(top).ok()?))
+    });
+    relative.unwrap_or(whole).to_string_lossy().into_owned()
 }
 
 /// Hexadecimal digits need no escape in a URL, a shell or SQL.
@@ -495,9 +487,11 @@ mod tests {
     fn a_file_outside_of_the_project_keeps_its_own_path() {
         let options =
             compose::Options { current_dir: "/missing/shop".into(), ..compose::Options::default() };
-        for (path, expected) in
-            [("db/../db.env", "db.env"), ("../stripe.env", "/missing/stripe.env")]
-        {
+        for (path, expected) in [
+            ("db/../db.env", "db.env"),
+            ("../stripe.env", "../stripe.env"),
+            ("/etc/db.env", "/etc/db.env"),
+        ] {
             assert_eq!(super::file_in_project(std::path::Path::new(path), &options), expected);
         }
     }

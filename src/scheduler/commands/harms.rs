@@ -17,7 +17,7 @@ use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::{Placeholders, Project, Service};
 use record::Record as _;
 
-use super::credentials::{are_lost_by_upload, are_older};
+use super::credentials::{are_lost_by_upload, are_older, own_in_trees};
 use super::mounts::written_sources;
 use super::variables::add_lost_variables;
 
@@ -136,6 +136,9 @@ impl Comparison<'_, '_> {
         }
 
         let [running, sent] = services.map(|service| self.template(service).deliveries);
+        for path in own_in_trees(services[0], services[1], &sent) {
+            harms.add(Harm::ReplacedCredentials, &path, name);
+        }
         for file in &sent {
             // Other secrets come from variables, which have their own checks.
             let is_file =
@@ -162,6 +165,9 @@ impl Comparison<'_, '_> {
             }
             if running.template != restored.template {
                 let present = self.template(running).deliveries;
+                for path in own_in_trees(restored, running, &present) {
+                    harms.add(Harm::OlderCredentials, &path, name);
+                }
                 let mut older = self.template(restored).deliveries;
                 older.retain(|file| present.iter().any(|own| are_older(own, file)));
                 for file in &older {

@@ -5,7 +5,7 @@
 //! that is the same in both versions keeps its original: a renewed certificate must still arrive. So does one with other
 //! credentials in an automatic rollback, because nobody has agreed to the older ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fleet_types::api::Change;
 use fleet_types::template::{Delivery, DeliveryKind, Original, Template};
@@ -13,7 +13,7 @@ use fleet_types::{Project, Service};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
-use super::credentials::has_own;
+use super::credentials::{has_own, own_in_trees};
 use crate::mounts::source_of;
 
 /// Corrects the services that a rollback has restored, or that a failed update would. `before` is the project before
@@ -25,11 +25,14 @@ pub(super) fn hold(
     given: &Given<'_>,
 ) {
     let mut new = Vec::new();
-    let is_automatic = matches!(change, Change::Up(_));
     let jobs = before.map_or_default(Project::jobs);
     let read =
         |id: &str| Template::decode(&blobs.get(id).cloned().or_else(|| (given.blob)(id))?.0).ok();
     for (name, service) in &mut project.services {
+        let failing = matches!(change, Change::Up(_)).then(|| Service {
+            tree_credentials: service.tree_credentials.clone(),
+            ..Service::default()
+        });
         let (restored, left) = match change {
             Change::Up(deployment) if deployment.services.contains_key(name) => {
                 let Some(previous) = service.previous.as_deref_mut() else { continue };
@@ -46,12 +49,9 @@ pub(super) fn hold(
             _ => continue,
         };
         let Some(mut template) = read(&restored.template) else { continue };
-        if hold_service(
-            restored,
-            &mut template,
-            (&left.unwrap_or_default(), &project.home),
-            is_automatic,
-        ) {
+        let left = left.unwrap_or_default();
+        let renewed = failing.map(|failing| own_in_trees(restored, &failing, &left.deliveries));
+        if hold_service(restored, &mut template, (&left, &project.home), renewed.as_ref()) {
             let raw = Raw::of(&template);
             restored.template = blob_id(&project.salt, &raw);
             new.push((restored.template.clone(), raw));
@@ -60,12 +60,12 @@ pub(super) fn hold(
     blobs.extend(new);
 }
 
-/// Returns whether the template has changed.
+/// Returns whether the template has changed. For an automatic rollback, `renewed` has the large paths with other credentials.
 fn hold_service(
     service: &mut Service,
     template: &mut Template,
     (left, home): (&Template, &str),
-    is_automatic: bool,
+    renewed: Option<&BTreeSet<String>>,
 ) -> bool {
     let mut has_changed = false;
     for delivery in &mut template.deliveries {
@@ -73,7 +73,10 @@ fn hold_service(
             let is_equal = other.tree == delivery.tree && other.entries == delivery.entries;
             other.original.is_some()
                 && other.name == delivery.name
-                && (is_equal || is_automatic && has_own(delivery, other))
+                && (is_equal
+                    || renewed.is_some_and(|large| {
+                        large.contains(&other.name) || has_own(delivery, other)
+                    }))
         };
         if delivery.kind == DeliveryKind::Writable {
             // Earlier releases let such a file travel. Its data is at home by now.
@@ -143,7 +146,12 @@ mod tests {
             [("-----BEGIN ", true, false), ("-----BEGIN ", false, true), ("listen ", true, true)]
         {
             let [mut old, left] = [1, 2].map(|number| with(&format!("{start}{number}")));
-            hold_service(&mut Service::default(), &mut old, (&left, "h1"), is_automatic);
+            hold_service(
+                &mut Service::default(),
+                &mut old,
+                (&left, "h1"),
+                is_automatic.then(BTreeSet::new).as_ref(),
+            );
             assert_eq!(old.deliveries[0].original.is_none(), is_held, "{start}, {is_automatic}");
         }
     }
@@ -156,7 +164,7 @@ mod tests {
         let (mut service, mut left) = (Service::default(), Template::default());
         let mounts = serde_json::json!({"Binds": ["/etc/x:/x:ro", "/place/db:/db:rw"]});
         left.request.insert("HostConfig".to_owned(), mounts);
-        assert!(hold_service(&mut service, &mut template, (&left, "h1"), false));
+        assert!(hold_service(&mut service, &mut template, (&left, "h1"), None));
         let data = Original { host: "h1".to_owned(), path: "/place/db".to_owned() };
         assert_eq!(template.deliveries[0].original, Some(data));
         assert_eq!(service.placement.home.as_deref(), Some("mounts ./db"));

@@ -66,6 +66,8 @@ pub fn is_same(one: Option<&Service>, other: Option<&Service>) -> bool {
         // Earlier releases don't set this, and the template has the hook.
         has_pre_stop: false,
         tree_contents: BTreeMap::new(),
+        tree_credentials: BTreeMap::new(),
+        names_database: false,
         // Earlier releases don't set this either, and it follows from the template.
         peer_traits: None,
         ..defined(service)

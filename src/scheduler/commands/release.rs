@@ -75,9 +75,29 @@ pub(super) fn begin(before: Option<&Project>, project: &mut Project, change: &Ch
 }
 
 /// Whether a rollback may lead to the version before this one, although all copies have had this one. The routes
-/// must be equal, because those of the earlier version are served until a new copy works.
+/// must be equal, because those of the earlier version are served until a new copy works. So must the images, because this one may have
+/// migrated a database.
 fn may_pass_over(service: &Service) -> bool {
-    service.previous.as_ref().is_some_and(|previous| previous.routes == service.routes)
-        && service.update.on_failure == OnFailure::Rollback
+    service.previous.as_ref().is_some_and(|previous| {
+        previous.routes == service.routes && previous.image.id == service.image.id
+    }) && service.update.on_failure == OnFailure::Rollback
         && !service.may_own_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_never_passes_over_an_image_that_has_run() {
+        for (image, expected) in [("1", true), ("2", false)] {
+            let service =
+                serde_json::json!({"image": {"id": image}, "previous": {"image": {"id": "1"}}});
+            assert_eq!(
+                may_pass_over(&serde_json::from_value(service).unwrap()),
+                expected,
+                "{image}"
+            );
+        }
+    }
 }

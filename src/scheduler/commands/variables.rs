@@ -9,16 +9,26 @@ use std::collections::BTreeMap;
 
 use fleet_types::api::UnsetVariables;
 use fleet_types::harms::{Harm, Harms};
-use fleet_types::template::Template;
+use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::{NotedVariables, Service};
 use serde_json::Value;
 
-/// Words in the names of variables that only change what a program logs. Any other default may be wrong for production.
-const HARMLESS: [&str; 4] = ["DEBUG", "LOG", "TRACE", "VERBOSE"];
-/// Parts of the names and the values of variables that lead to a database.
-const DATABASE_NAMES: [&str; 7] =
-    ["DATABASE", "DATASOURCE", "DB", "DSN", "MYSQL", "PGHOST", "POSTGRES"];
-const DATABASE_SCHEMES: [&str; 5] = ["jdbc:", "mariadb:", "mongodb", "mysql", "postgres"];
+/// The ends of the names of variables that only change what a program logs. Any other default may be wrong for production.
+const HARMLESS: [&str; 4] = ["_DEBUG", "_LOG_LEVEL", "_TRACE", "_VERBOSE"];
+/// Parts of the names of variables that lead to a database, and the beginnings of such addresses.
+const DATABASE_NAMES: [&str; 9] = [
+    "CONNECTIONSTRING",
+    "DATABASE",
+    "DATASOURCE",
+    "DB",
+    "DSN",
+    "MONGO",
+    "PGHOST",
+    "POSTGRES",
+    "SQL",
+];
+const DATABASE_SCHEMES: [&str; 7] =
+    ["jdbc:", "mariadb://", "mongodb://", "mongodb+", "mysql://", "postgres://", "postgresql://"];
 
 /// Adds the variables that the service `old` has had a value for, and that the sender lacks. `templates` are its old and its
 /// new one. The old one is empty after `down`.
@@ -54,19 +64,19 @@ pub(super) fn add_lost_variables(
 
 /// Whether the sender has set a variable for one command, as in `DEBUG=1 portolan compose up`, and now leaves it out.
 fn is_own_override(noted: &NotedVariables, variable: &str, unset: &UnsetVariables) -> bool {
-    let upper = variable.to_uppercase();
+    let upper = format!("_{}", variable.to_uppercase());
     noted.from_shell.get(variable) == Some(&unset.place)
         && !noted.from_secrets.contains(variable)
-        && upper.split('_').any(|word| HARMLESS.contains(&word))
+        && HARMLESS.iter().any(|end| upper.ends_with(end))
 }
 
 /// See [`Service::names_database`].
 pub(super) fn names_database(template: &Template) -> bool {
-    environment(template).iter().any(|(name, value)| {
-        name.to_uppercase().split('_').any(|word| DATABASE_NAMES.contains(&word))
-            || value.contains("://")
-                && DATABASE_SCHEMES.iter().any(|scheme| value.starts_with(scheme))
-    })
+    let request = serde_json::json!(template.request).to_string();
+    let mut names = environment(template).into_keys().map(|name| name.to_uppercase());
+    names.any(|name| DATABASE_NAMES.iter().any(|part| name.contains(part)))
+        || DATABASE_SCHEMES.iter().any(|scheme| request.contains(scheme))
+        || template.deliveries.iter().any(|file| file.kind == DeliveryKind::Secret)
 }
 
 /// An earlier release has noted no names. So the container's own variables have to show the loss.
@@ -98,6 +108,7 @@ mod tests {
     fn a_name_or_an_address_shows_a_database() {
         for (line, expected) in [
             ("WORDPRESS_DB_HOST=x", true),
+            ("ConnectionStrings__Default=x", true),
             ("STORE=postgresql://x", true),
             ("DEBUG=mysql", false),
             ("API=https://x", false),

@@ -128,7 +128,10 @@ impl Outer<'_> {
         let Some(secret) = self.secrets.0.get(name) else { return false };
         let is_default_file = path == self.folder.join(".env");
         match &secret.file {
-            Some(file) => is_default_file && !self.env_files.contains(&self.folder.join(file)),
+            Some(file) => {
+                is_default_file
+                    && !self.env_files.contains(&crate::StoredSecret::path_of(self.folder, file))
+            }
             // A line with the name of another service's secret is a namesake.
             None => {
                 is_default_file || self.askers.get(name).is_none_or(|all| all.contains(service))

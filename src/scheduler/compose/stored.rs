@@ -1,7 +1,7 @@
 //! The values that a cluster keeps for a project. The caller fetches them; this crate only gives them their place.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::context::{Context, Disk, Source};
 use crate::syntax::env_file;
@@ -24,6 +24,13 @@ pub struct StoredSecret {
     pub file: Option<String>,
     /// Whether a line end at its end is a part of the variable. Otherwise it comes from `echo` or an editor.
     pub is_exact: bool,
+}
+
+impl StoredSecret {
+    /// The path of a file as the loader has those of `env_file`: absolute, and without `..`.
+    pub fn path_of(folder: &Path, file: impl AsRef<Path>) -> PathBuf {
+        crate::assemble::clean(&folder.join(file).to_string_lossy()).into()
+    }
 }
 
 impl std::fmt::Debug for StoredSecret {
@@ -89,7 +96,7 @@ impl StoredSecrets {
     /// The names of those that stand for the file at `path`.
     pub(crate) fn of_file(&self, folder: &Path, path: &Path) -> Vec<&String> {
         let is_meant = |secret: &StoredSecret| {
-            secret.file.as_ref().is_some_and(|file| folder.join(file) == path)
+            secret.file.as_ref().is_some_and(|file| StoredSecret::path_of(folder, file) == path)
         };
         self.0.iter().filter(|(_, secret)| is_meant(secret)).map(|(name, _)| name).collect()
     }

@@ -165,7 +165,7 @@ fn a_variable_keeps_the_value_that_it_has_had() {
         ("a: command: '${V:-0}' | .env V=0 | up | down | clone | up", ""),
         ("a: command: '${V:-0}' | up V=1 | up", "DefaultedVariable V"),
         ("a: command: '${LOG_LEVEL:-0}' | up LOG_LEVEL=1 | up", ""),
-        ("a: command: '${LOGIN:-0}' | up LOGIN=1 | up", "DefaultedVariable LOGIN"),
+        ("a: command: '${LOG_DIR:-0}' | up LOG_DIR=1 | up", "DefaultedVariable LOG_DIR"),
         ("a: command: '${DEBUG:-0}' | up DEBUG=1 | clone | up", "DefaultedVariable DEBUG"),
         ("a: command: '${PASSWORD:-0}' | up PASSWORD=1 | up", "DefaultedVariable PASSWORD"),
     ]);

@@ -15,5 +15,7 @@ mod include;
 mod merge;
 mod paths;
 
+pub(crate) use paths::clean;
+
 pub(crate) use documents::{Scope, assemble};
 pub(crate) use paths::join;

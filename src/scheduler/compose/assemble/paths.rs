@@ -17,7 +17,7 @@ const PLAIN: &[&str] = &[
 ];
 
 /// Removes `.`, `..` and repeated slashes from a path. An empty one stays empty.
-pub(super) fn clean(path: &str) -> String {
+pub(crate) fn clean(path: &str) -> String {
     let root = if path.starts_with('/') { "/" } else { "" };
     let mut parts = Vec::new();
     for part in path.split('/') {

@@ -7,7 +7,7 @@
 //! An edit is written last, when the server has agreed to the deployment, so that a refused command changes no file.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use engines::files::{Arrival, Destination, Difference, Kind, Offer, Remote, Request, Tree};
@@ -80,10 +80,15 @@ impl Files<'_> {
         for FilledPath { name, data, path, has_standby } in paths {
             // What this user can't read, or what is too large to travel, is the data of a local run.
             let source = PathBuf::from(&data.source);
-            let Ok(offer) = tokio::task::spawn_blocking(move || scan(source)).await? else {
-                continue;
+            let offer = match tokio::task::spawn_blocking(move || scan(source)).await? {
+                Ok(offer) => offer,
+                Err(why) => {
+                    (self.notify)(Notice::Warning(&format!("no edit of {name} is sent: {why}")));
+                    continue;
+                }
             };
-            if is_placeholder(&offer.tree) {
+            let is_empty = is_placeholder(&offer.tree);
+            if is_empty && Path::new(&data.source).is_dir() {
                 continue;
             }
 
@@ -92,13 +97,14 @@ impl Files<'_> {
             match self.compare((name, &path), &offer.tree, &content).await? {
                 Difference::Known => continue,
                 Difference::Edited { files, count } => {
-                    if lacks_files(&offer.tree, &files, count) {
+                    if is_empty || lacks_files(&offer.tree, &files, count) {
                         harms.add(Harm::DeletedFiles, name, &place);
                     }
                     let (name, host) = (name.to_owned(), self.home.to_owned());
                     edits.push(Edit { name, services: data.services.clone(), host, path, offer });
                     continue;
                 }
+                _ if is_empty => continue,
                 Difference::Unedited => {}
                 // A former active host may have old data there. From now on, a change of it is noticed.
                 Difference::Unrelated if has_standby => {

@@ -28,6 +28,20 @@ pub(super) struct SentTree {
     id: String,
     /// The result of [`content_id`].
     content: String,
+    credentials: Option<String>,
+}
+
+/// A hash of the certificates and lists of passwords in a tree, if it has any. Only their names tell them, because the rest is not read.
+fn credentials_id(nodes: &[Node]) -> Option<String> {
+    let is_named = |path: &str| {
+        [".pem", ".key", ".crt", ".p12", ".pfx", "htpasswd"].iter().any(|end| path.ends_with(end))
+    };
+    let found: Vec<_> = nodes
+        .iter()
+        .filter(|node| is_named(&node.path))
+        .map(|node| (&node.path, &node.kind))
+        .collect();
+    (!found.is_empty()).then(|| hash(serde_json::json!(found).to_string().as_bytes()))
 }
 
 impl Files<'_> {
@@ -40,8 +54,9 @@ impl Files<'_> {
         let mut trees = BTreeMap::new();
         for (path, name) in paths {
             let sent = self.send((path, name), self.receiver(), Destination::Store).await?;
-            if let Ok(SentTree { id, content }) = &sent {
+            if let Ok(SentTree { id, content, credentials }) = &sent {
                 context.tree_contents.insert(id.clone(), content.clone());
+                context.tree_credentials.extend(credentials.clone().map(|own| (id.clone(), own)));
             }
             trees.insert(path.clone(), sent.map(|tree| tree.id));
         }
@@ -65,7 +80,11 @@ impl Files<'_> {
             };
             let content =
                 content_id(&offer.tree.nodes, &checkout(self.project).unwrap_or_default())?;
-            let tree = SentTree { id: offer.tree.id.clone(), content };
+            let tree = SentTree {
+                id: offer.tree.id.clone(),
+                content,
+                credentials: credentials_id(&offer.tree.nodes),
+            };
             if self.is_dry_run {
                 return Ok(Ok(tree));
             }
@@ -144,5 +163,18 @@ mod tests {
         assert_eq!(id(1001, 0o775, 1001), first);
         assert_ne!(id(999, 0o755, 1000), first);
         assert_ne!(id(1000, 0o700, 1000), first);
+    }
+
+    #[test]
+    fn only_certificates_and_passwords_change_the_id_of_credentials() {
+        let file = |path: &str, hash: &str| {
+            let kind = Kind::File { hash: hash.to_owned(), bytes: 1 };
+            Node { path: path.to_owned(), mode: 0, uid: 0, gid: 0, kind }
+        };
+        let id = |page, users| {
+            credentials_id(&[file("index.html", page), file("admin/.htpasswd", users)])
+        };
+        assert!(id("1", "1") == id("2", "1") && id("1", "1") != id("1", "2"));
+        assert_eq!(credentials_id(&[file("index.html", "1")]), None);
     }
 }

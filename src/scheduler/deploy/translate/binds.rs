@@ -159,6 +159,9 @@ impl Draft<'_> {
         if let Some(content) = tree.as_ref().and_then(|id| context.tree_contents.get(id)) {
             self.record.tree_contents.insert(mount.target.clone(), content.clone());
         }
+        if let Some(hash) = tree.as_ref().and_then(|id| context.tree_credentials.get(id)) {
+            self.record.tree_credentials.insert(name.to_owned(), hash.clone());
+        }
         self.template.deliveries.push(Delivery {
             name: name.to_owned(),
             target: mount.target.clone(),

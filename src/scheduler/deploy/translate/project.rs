@@ -53,6 +53,8 @@ pub struct Context {
     pub trees: Option<BTreeMap<String, Result<String, UnsentTree>>>,
     /// For each of those trees, by its id: a hash of what all clones of a commit have in common.
     pub tree_contents: BTreeMap<String, String>,
+    /// The same for only their certificates and lists of passwords.
+    pub tree_credentials: BTreeMap<String, String>,
     /// The read-only paths, by their names, that containers have written at that place. They stay data.
     pub written: BTreeSet<String>,
     /// The absolute paths that the project's standby keeps. They stay data too.

@@ -61,7 +61,7 @@ impl Draft<'_> {
     fn is_foreign(&self, name: &str) -> bool {
         let stored = self.project.stored_secrets.0.get(name);
         let Some(file) = stored.and_then(|secret| secret.file.as_deref()) else { return false };
-        let path = self.project.working_dir.join(file);
+        let path = compose::StoredSecret::path_of(&self.project.working_dir, file);
         file != DEFAULT_FILE
             && !reads(self.service, &path)
             && self.others().iter().any(|(_, other)| reads(other, &path))

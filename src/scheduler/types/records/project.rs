@@ -166,7 +166,7 @@ pub struct Service {
     /// Whether its template has steps of `pre_start`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_pre_start: bool,
-    /// Whether its variables name a database, which may be outside of the project.
+    /// Whether its variables, its command or its secrets may lead to a database, which may be outside of the project.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub names_database: bool,
     /// Whether its template has a `pre_stop`, so that `down` knows that without the files.
@@ -198,6 +198,9 @@ pub struct Service {
     /// For each large path that travels, by its target: a hash of what all clones of a commit have in common.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tree_contents: BTreeMap<String, String>,
+    /// For each such path with certificates or lists of passwords, by its name: a hash of these.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tree_credentials: BTreeMap<String, String>,
     /// What tells its [peers](crate::peers). `None` if it has no data, or if an earlier release has deployed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_traits: Option<Traits>,
