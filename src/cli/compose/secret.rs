@@ -399,7 +399,7 @@ impl Set {
         // No service reads standard input or a pipe, so their variables reach only the services that name them.
         let file = if is_stdin || path == Path::new("/dev/stdin") || !path.is_file() {
             None
-        } else if is_named_by_none && is_variant_of_default(path) {
+        } else if is_named_by_none && is_variant_of_default(&file_in_project(path, &options)) {
             Some(DEFAULT_FILE.to_owned())
         } else {
             Some(file_in_project(path, &options))
@@ -414,9 +414,8 @@ impl Set {
     }
 }
 
-/// Whether a file is named like the `.env` of a stage. One such as `stripe.env` must not reach all services that read `.env`.
-fn is_variant_of_default(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
+/// Whether a file in the project's folder is named like the `.env` of a stage. One such as `stripe.env` or `payments/.env` must not reach all services that read `.env`.
+fn is_variant_of_default(name: &str) -> bool {
     let mut words = name.split(['.', '-', '_']).filter(|word| !word.is_empty());
     words.all(|word| {
         ["env", "live", "local", "prod", "production", "secrets", "stage", "staging"]
@@ -500,15 +499,13 @@ mod tests {
     fn only_the_file_of_a_stage_stands_for_the_default_one() {
         for (name, expected) in [
             ("production.env", true),
-            ("a/.env.prod", true),
+            (".env.prod", true),
+            ("payments/.env", false),
+            ("../.env", false),
             ("stripe.env", false),
             (".env.db", false),
         ] {
-            assert_eq!(
-                super::is_variant_of_default(std::path::Path::new(name)),
-                expected,
-                "{name}"
-            );
+            assert_eq!(super::is_variant_of_default(name), expected, "{name}");
         }
     }
 }

@@ -309,7 +309,7 @@ fn up(
                 // The comparison with the old version needs this now.
                 let mut service = service.clone();
                 shared_volumes::imply_singleton(&mut service, template, &project.volumes, &writers);
-                service.names_database = super::variables::names_database(template);
+                service.names_database |= super::variables::names_database(template);
                 let raw = Raw::of(templates.get(name).unwrap_or(template));
                 if raw.0.len() > TEMPLATE_BYTES_MAX {
                     return refuse(format!(

@@ -44,38 +44,53 @@ pub(super) fn are_lost_by_upload(running: &Delivery, sent: &Delivery) -> bool {
         && (has_own(running, sent) || leaves_original && credentials(running).next().is_some())
 }
 
-/// The names of the large paths that both services mount, and in which `one` has other credentials.
-pub(super) fn own_in_trees(
-    one: &Service,
-    other: &Service,
-    mounted: &[Delivery],
-) -> BTreeSet<String> {
-    let differing = one
-        .tree_credentials
-        .iter()
-        .filter(|(name, hash)| other.tree_credentials.get(*name) != Some(hash));
-    differing
-        .map(|(name, _)| name.clone())
-        .filter(|name| mounted.iter().any(|own| own.name == *name))
-        .collect()
+/// The names of the large paths whose credentials may change if the second service takes the place of the running one.
+pub(super) fn changed_in_trees([running, next]: [(&Service, &[Delivery]); 2]) -> BTreeSet<String> {
+    let changes = |now: &&Delivery| {
+        let Some(then) = next.1.iter().find(|then| then.name == now.name) else { return false };
+        let [own, other] =
+            [running.0, next.0].map(|service| service.tree_credentials.get(&now.name));
+        let has_other_tree = now.tree != then.tree;
+        // A version of an earlier release has no hashes.
+        own != other && has_other_tree
+            || own.is_some() && follows_original(now) && (has_other_tree || then.original.is_none())
+    };
+    running.1.iter().filter(changes).map(|delivery| delivery.name.clone()).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use fleet_types::template::Original;
+
     use super::*;
 
+    /// A service whose large path is described as `TREE CREDENTIALS`, with `synced` if it follows an original.
+    fn version(text: &str) -> (Service, [Delivery; 1]) {
+        let words: Vec<_> = text.split(' ').collect();
+        let tree_credentials =
+            (words[1] != "-").then(|| (String::new(), words[1].to_owned())).into_iter().collect();
+        let (tree, original) =
+            (Some(words[0].to_owned()), words.get(2).map(|_| Original::default()));
+        let delivery =
+            Delivery { kind: DeliveryKind::ReadOnly, tree, original, ..Delivery::default() };
+        (Service { tree_credentials, ..Service::default() }, [delivery])
+    }
+
     #[test]
-    fn a_large_path_counts_if_its_credentials_differ_and_it_stays_mounted() {
-        let with = |hash: &str| {
-            let tree_credentials =
-                ["./site", "./gone"].map(|name| (name.to_owned(), hash.to_owned())).into();
-            Service { tree_credentials, ..Service::default() }
-        };
-        let mounted = [Delivery { name: "./site".to_owned(), ..Delivery::default() }];
-        for (other, expected) in
-            [(with("1"), &[][..]), (with("2"), &["./site"]), (Service::default(), &["./site"])]
-        {
-            assert_eq!(Vec::from_iter(own_in_trees(&with("1"), &other, &mounted)), expected);
+    fn a_large_path_counts_if_its_credentials_may_differ() {
+        for (running, next, expected) in [
+            ("a 1", "b 1", false),
+            ("a 1", "b 2", true),
+            ("a 1", "b -", true),
+            ("a 1", "a -", false),
+            ("a 1 synced", "b 1 synced", true),
+            ("a 1 synced", "a 1", true),
+            ("a 1 synced", "a 1 synced", false),
+            ("a - synced", "b - synced", false),
+        ] {
+            let (one, other) = (version(running), version(next));
+            let found = changed_in_trees([(&one.0, &one.1), (&other.0, &other.1)]);
+            assert_eq!(!found.is_empty(), expected, "{running}, {next}");
         }
     }
 }

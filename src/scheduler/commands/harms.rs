@@ -17,7 +17,7 @@ use fleet_types::template::{DeliveryKind, Template};
 use fleet_types::{Placeholders, Project, Service};
 use record::Record as _;
 
-use super::credentials::{are_lost_by_upload, are_older, own_in_trees};
+use super::credentials::{are_lost_by_upload, are_older, changed_in_trees};
 use super::mounts::written_sources;
 use super::variables::add_lost_variables;
 
@@ -136,7 +136,10 @@ impl Comparison<'_, '_> {
         }
 
         let [running, sent] = services.map(|service| self.template(service).deliveries);
-        for path in own_in_trees(services[0], services[1], &sent) {
+        let changed = changed_in_trees([(services[0], &running), (services[1], &sent)]);
+        for path in
+            changed.into_iter().filter(|path| services[0].tree_credentials.contains_key(path))
+        {
             harms.add(Harm::ReplacedCredentials, &path, name);
         }
         for file in &sent {
@@ -165,10 +168,10 @@ impl Comparison<'_, '_> {
             }
             if running.template != restored.template {
                 let present = self.template(running).deliveries;
-                for path in own_in_trees(restored, running, &present) {
+                let mut older = self.template(restored).deliveries;
+                for path in changed_in_trees([(running, &present), (restored, &older)]) {
                     harms.add(Harm::OlderCredentials, &path, name);
                 }
-                let mut older = self.template(restored).deliveries;
                 older.retain(|file| present.iter().any(|own| are_older(own, file)));
                 for file in &older {
                     harms.add(Harm::OlderCredentials, &file.name, name);

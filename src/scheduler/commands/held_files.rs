@@ -13,7 +13,7 @@ use fleet_types::{Project, Service};
 use record::{Raw, Record as _};
 
 use super::change::{Given, blob_id};
-use super::credentials::{has_own, own_in_trees};
+use super::credentials::{changed_in_trees, has_own};
 use crate::mounts::source_of;
 
 /// Corrects the services that a rollback has restored, or that a failed update would. `before` is the project before
@@ -50,7 +50,9 @@ pub(super) fn hold(
         };
         let Some(mut template) = read(&restored.template) else { continue };
         let left = left.unwrap_or_default();
-        let renewed = failing.map(|failing| own_in_trees(restored, &failing, &left.deliveries));
+        let renewed = failing.map(|failing| {
+            changed_in_trees([(&failing, &left.deliveries), (restored, &template.deliveries)])
+        });
         if hold_service(restored, &mut template, (&left, &project.home), renewed.as_ref()) {
             let raw = Raw::of(&template);
             restored.template = blob_id(&project.salt, &raw);

@@ -53,7 +53,10 @@ pub(super) fn begin(before: Option<&Project>, project: &mut Project, change: &Ch
         };
         let is_taken_over = old.release_revision().is_some_and(|own| taken_over.contains(&own));
         new.release = if needs_new_containers(old, new) {
-            if is_taken_over && may_pass_over(old) && !jobs.contains(name.as_str()) {
+            if is_taken_over
+                && may_pass_over(old, before.is_some_and(|own| own.may_migrate(name)))
+                && !jobs.contains(name.as_str())
+            {
                 new.previous.clone_from(&old.previous);
             }
             Some(part.clone())
@@ -75,11 +78,11 @@ pub(super) fn begin(before: Option<&Project>, project: &mut Project, change: &Ch
 }
 
 /// Whether a rollback may lead to the version before this one, although all copies have had this one. The routes
-/// must be equal, because those of the earlier version are served until a new copy works. So must the images, because this one may have
+/// must be equal, because those of the earlier version are served until a new copy works. So must the images, if this one may have
 /// migrated a database.
-fn may_pass_over(service: &Service) -> bool {
+fn may_pass_over(service: &Service, may_migrate: bool) -> bool {
     service.previous.as_ref().is_some_and(|previous| {
-        previous.routes == service.routes && previous.image.id == service.image.id
+        previous.routes == service.routes && (!may_migrate || previous.image.id == service.image.id)
     }) && service.update.on_failure == OnFailure::Rollback
         && !service.may_own_data()
 }
@@ -94,7 +97,7 @@ mod tests {
             let service =
                 serde_json::json!({"image": {"id": image}, "previous": {"image": {"id": "1"}}});
             assert_eq!(
-                may_pass_over(&serde_json::from_value(service).unwrap()),
+                may_pass_over(&serde_json::from_value(service).unwrap(), true),
                 expected,
                 "{image}"
             );

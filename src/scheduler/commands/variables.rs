@@ -7,14 +7,12 @@
 
 use std::collections::BTreeMap;
 
+use fleet_types::Service;
 use fleet_types::api::UnsetVariables;
 use fleet_types::harms::{Harm, Harms};
 use fleet_types::template::{DeliveryKind, Template};
-use fleet_types::{NotedVariables, Service};
 use serde_json::Value;
 
-/// The ends of the names of variables that only change what a program logs. Any other default may be wrong for production.
-const HARMLESS: [&str; 4] = ["_DEBUG", "_LOG_LEVEL", "_TRACE", "_VERBOSE"];
 /// Parts of the names of variables that lead to a database, and the beginnings of such addresses.
 const DATABASE_NAMES: [&str; 9] = [
     "CONNECTIONSTRING",
@@ -56,18 +54,10 @@ pub(super) fn add_lost_variables(
         }
     }
     for variable in noted.used.intersection(&unset.defaulted) {
-        if !noted.like_default.contains(variable) && !is_own_override(noted, variable, unset) {
+        if !noted.like_default.contains(variable) {
             harms.add(Harm::DefaultedVariable, variable, name);
         }
     }
-}
-
-/// Whether the sender has set a variable for one command, as in `DEBUG=1 portolan compose up`, and now leaves it out.
-fn is_own_override(noted: &NotedVariables, variable: &str, unset: &UnsetVariables) -> bool {
-    let upper = format!("_{}", variable.to_uppercase());
-    noted.from_shell.get(variable) == Some(&unset.place)
-        && !noted.from_secrets.contains(variable)
-        && HARMLESS.iter().any(|end| upper.ends_with(end))
 }
 
 /// See [`Service::names_database`].

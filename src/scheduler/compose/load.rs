@@ -185,7 +185,6 @@ fn load_in(options: &Options, context: &mut Context<'_>) -> Result<Project, Erro
     project.has_unread_env_files = context.omitted.env_files;
     project.stored_secrets.clone_from(&options.secrets);
     project.usage = std::mem::take(&mut context.usage);
-    project.usage.shell = options.environment.keys().cloned().collect();
     project.environment.append(&mut context.included_variables);
     project.drop_unused();
     project.warnings = std::mem::take(&mut context.warnings);

@@ -31,8 +31,6 @@ pub struct Usage {
     parts: BTreeMap<Part, VariableUse>,
     /// The services that each one extends.
     bases: BTreeMap<String, BTreeSet<String>>,
-    /// The names of the variables that the shell sets.
-    pub shell: BTreeSet<String>,
 }
 
 /// A part of a project.

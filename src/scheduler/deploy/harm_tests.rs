@@ -164,9 +164,6 @@ fn a_variable_keeps_the_value_that_it_has_had() {
         ("a: command: '${V:-0}' | .env V=1 | up | up V=", "DefaultedVariable V"),
         ("a: command: '${V:-0}' | .env V=0 | up | down | clone | up", ""),
         ("a: command: '${V:-0}' | up V=1 | up", "DefaultedVariable V"),
-        ("a: command: '${LOG_LEVEL:-0}' | up LOG_LEVEL=1 | up", ""),
-        ("a: command: '${LOG_DIR:-0}' | up LOG_DIR=1 | up", "DefaultedVariable LOG_DIR"),
-        ("a: command: '${DEBUG:-0}' | up DEBUG=1 | clone | up", "DefaultedVariable DEBUG"),
         ("a: command: '${PASSWORD:-0}' | up PASSWORD=1 | up", "DefaultedVariable PASSWORD"),
     ]);
 }

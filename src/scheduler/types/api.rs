@@ -186,8 +186,6 @@ pub struct UnsetVariables {
     pub has_env_file: bool,
     /// Whether an `env_file` that is not required doesn't exist.
     pub lacks_env_file: bool,
-    /// The sender's [place](crate::origin::Origin::place).
-    pub place: String,
 }
 
 /// What tells the owners and modes that a user has chosen from those that a clone happens to have.

@@ -8,7 +8,6 @@ use fleet_types::NotedVariables;
 use fleet_types::api::{Checkout, UnsetVariables};
 
 use super::draft::Draft;
-use crate::ownership::folder_of;
 
 /// Describes the clone by its first Compose file, or by its folder. It has no targets yet.
 pub(crate) fn checkout(project: &compose::Project) -> Option<Checkout> {
@@ -21,34 +20,29 @@ pub(crate) fn checkout(project: &compose::Project) -> Option<Checkout> {
 impl Draft<'_> {
     pub(super) fn add_variables(&mut self) {
         let used = self.project.usage.of_service(self.name);
-        let place = folder_of(self.project).place();
-        self.record.variables = Some(self.noted_variables(&used, &place));
+        self.record.variables = Some(self.noted_variables(&used));
 
         // An empty value is no consent: `.env` may come from its template, and CI sets a secret that it lacks to an empty text.
         let blank = &used.blank - &used.defaulted;
-        let mut unset = UnsetVariables {
+        let unset = UnsetVariables {
             emptied: &used.emptied | &blank,
             defaulted: used.defaulted,
             has_env_file: !self.service.env_file.is_empty(),
             lacks_env_file: used.lacks_env_file,
-            ..UnsetVariables::default()
         };
         if unset != UnsetVariables::default() {
-            unset.place = place;
             self.whole.deployment.unset.insert(self.key.to_owned(), unset);
         }
     }
 
-    fn noted_variables(&self, used: &VariableUse, place: &str) -> NotedVariables {
+    fn noted_variables(&self, used: &VariableUse) -> NotedVariables {
         let stored: BTreeSet<_> = self.project.stored_secrets.0.keys().cloned().collect();
-        let from_shell = used.filled.intersection(&self.project.usage.shell);
         NotedVariables {
             used: used.filled.clone(),
             from_files: used.from_files.clone(),
             from_secrets: &(&used.filled & &stored) | &used.stored_lines,
             own_lines: &(&used.from_files & &stored) - &used.stored_lines,
             like_default: used.like_default.clone(),
-            from_shell: from_shell.map(|name| (name.clone(), place.to_owned())).collect(),
         }
     }
 

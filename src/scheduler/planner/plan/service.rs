@@ -212,8 +212,7 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             self.updater.advance(placed, self.draft);
             return false;
         };
-        if is_current && was_stopped_by_hand(view, placed) {
-            self.draft.edit_and_store(placed, |next| mark_ended(next, placed.report.exit_code));
+        if is_current && self.stays_stopped(placed) {
             return false;
         }
         let is_gone = matches!(placed.standing, Standing::Lost | Standing::Removed);
@@ -253,6 +252,22 @@ impl<'p, 's, 'a> ServicePlanner<'p, 's, 'a> {
             return self.send_away(placed, why);
         }
         false
+    }
+
+    /// Whether a container doesn't move because a user has stopped it, or may have.
+    fn stays_stopped(&mut self, placed: &Placed<'a>) -> bool {
+        if was_stopped_by_hand(self.updater.view, placed) {
+            self.draft.edit_and_store(placed, |next| mark_ended(next, placed.report.exit_code));
+            return true;
+        }
+
+        // It is too early to tell a stop by hand from a shutdown.
+        let waits = placed.standing == Standing::Up && stopped_at(placed).is_some();
+        if waits {
+            self.draft.mark_busy();
+            self.draft.plan.waits_for_time = true;
+        }
+        waits
     }
 
     /// Whether a host first has to put aside what it has of the volumes of this copy.
@@ -607,13 +622,16 @@ impl Missing<'_> {
 
 /// Whether a user has stopped a container with Docker's own command. It then stays stopped instead of moving.
 fn was_stopped_by_hand(view: &PlanningView<'_>, placed: &Placed<'_>) -> bool {
-    let Placed { host, instance, report, .. } = *placed;
-    let down_for = view.state.down_for.get(host).map_or(0, std::time::Duration::as_secs);
+    let down_for = view.state.down_for.get(placed.host).map_or(0, std::time::Duration::as_secs);
     let last_seen = view.state.now.saturating_sub(down_for);
-    report.is_stopped
-        && instance.wanted == Wanted::Run
-        && placed.is_order_done()
-        && report.last_exit.is_some_and(|exit| exit.at + STOPPED_SECONDS_MIN <= last_seen)
+    stopped_at(placed).is_some_and(|at| at + STOPPED_SECONDS_MIN <= last_seen)
+}
+
+/// When something other than an order has stopped a container, in seconds since 1970.
+fn stopped_at(placed: &Placed<'_>) -> Option<u64> {
+    let is_stopped =
+        placed.report.is_stopped && placed.instance.wanted == Wanted::Run && placed.is_order_done();
+    placed.report.last_exit.filter(|_| is_stopped).map(|exit| exit.at)
 }
 
 /// Whether a copy was stopped for a transfer, and no command has changed it since.

@@ -120,16 +120,11 @@ fn meets_changed_data(view: &PlanningView<'_>, name: &str, service: &Service) ->
 
 /// Whether a migration or the application itself may have changed its database, and no old replica has run on the result.
 fn may_have_migrated(view: &PlanningView<'_>, name: &str, service: &Service) -> bool {
-    let services = &view.project.services;
-    let has_migration =
-        service.has_pre_start || service.depends_on.keys().any(|other| view.is_job(other));
-    // Many files name no dependency on the database.
-    let has_database = services.iter().any(|(other, own)| other != name && own.may_own_data());
     let runs_old = |copy: &Placed<'_>| {
         copy.instance.rollout.predecessor.is_some()
             || view.is_outdated(copy.instance) && copy.report.phase.is_alive()
     };
-    (has_migration || has_database || service.names_database)
+    view.project.may_migrate(name)
         && !view.is_job(name)
         && has_left_previous(view, name, service)
         && !view.copies(name).iter().any(runs_old)

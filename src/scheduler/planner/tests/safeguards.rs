@@ -186,6 +186,22 @@ fn a_replica_that_a_person_has_stopped_does_not_start_on_another_host() {
 }
 
 #[test]
+fn a_drain_right_after_a_stop_by_hand_starts_nothing() {
+    let mut fleet = fleet(&json!({"restart": "always"}));
+    let now = fleet.state.now;
+    let report = fleet.report(APP);
+    report.last_exit = Some(Exit { at: now, ..Exit::default() });
+    (report.phase, report.is_stopped) = (Phase::Exited, true);
+    fleet.steps.clear();
+
+    fleet.state.settings.entry("h1".to_owned()).or_default().is_drained = true;
+    fleet.settle();
+    fleet.state.now += 60;
+    fleet.settle();
+    assert!(fleet.ordered(Wanted::Run).is_empty(), "{:?}", fleet.steps);
+}
+
+#[test]
 fn a_failed_pre_stop_takes_the_stop_back_for_the_service_and_its_dependencies() {
     let mut fleet = fleet(&json!({}));
     fleet.up(&json!({"app": {"depends_on": {"db": {}}}, "db": {}}));

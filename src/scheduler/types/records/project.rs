@@ -80,6 +80,19 @@ pub struct Project {
 }
 
 impl Project {
+    /// Whether a new image of a service may change a database, by itself or through its migration.
+    pub fn may_migrate(&self, name: &str) -> bool {
+        let Some(service) = self.services.get(name) else { return false };
+        let jobs = self.jobs();
+        // Many files name no dependency on the database.
+        let has_database =
+            self.services.iter().any(|(other, own)| other != name && own.may_own_data());
+        has_database
+            || service.names_database
+            || service.has_pre_start
+            || service.depends_on.keys().any(|other| jobs.contains(other.as_str()))
+    }
+
     /// The host on which a replica has written to a path, if its service still does that.
     pub fn data_host(&self, service: &str, number: u32) -> Option<&str> {
         let host = self.data_hosts.get(service)?.get(&number)?;
@@ -353,9 +366,6 @@ pub struct NotedVariables {
     /// Those whose value was the file's default anyway.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub like_default: BTreeSet<String>,
-    /// Those that the sender's shell has set, each with the sender's [place](crate::origin::Origin::place).
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub from_shell: BTreeMap<String, String>,
 }
 
 /// What a command asks of the containers of a service.
