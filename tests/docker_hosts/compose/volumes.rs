@@ -50,7 +50,8 @@ fn a_database_is_backed_up_restored_and_moved_with_all_rows() {
     let pg = Project { prelude: SQL, ..Project::new(h1, "pg", YAML) };
     let number = |name| setting(name).map(|it| it.parse::<usize>().unwrap());
     let rows = number("PORTOLAN_VOLUME_MB").unwrap_or(10) * 1000;
-    pg.shell("compose up -d");
+    pg.fails("compose up -d", &["pg_data (h2)", "--accept pg_data"]);
+    pg.shell("compose up -d --accept pg_data");
     pg.wait_for("sql 'SELECT 1'", seconds(60));
     pg.shell(&format!(
         "sql 'CREATE TABLE rows AS SELECT repeat(md5(n::text), 30) AS text FROM generate_series(1, {rows}) n'"

@@ -106,8 +106,8 @@ impl Files<'_> {
                 }
                 _ if is_empty => continue,
                 Difference::Unedited => {}
-                // A former active host may have old data there. From now on, a change of it is noticed.
-                Difference::Unrelated if has_standby => {
+                // A former home host still has the data from before the move. From now on, a change of it is noticed.
+                Difference::Unrelated if has_standby || self.is_former_home() => {
                     let text =
                         format!("{name} is not sent, because {place} has content of its own");
                     (self.notify)(Notice::Warning(&text));
@@ -132,6 +132,14 @@ impl Files<'_> {
             (self.notify)(Notice::Path { name, text: &text });
         }
         Ok(edits)
+    }
+
+    /// Whether the last `up` came from this very folder, on a host of the cluster.
+    fn is_former_home(&self) -> bool {
+        let folder = crate::ownership::folder_of(self.project);
+        let last = self.snapshot.images.as_ref().and_then(|memory| memory.origin.as_ref());
+        self.snapshot.hosts.hosts.contains_key(&folder.machine)
+            && last.is_some_and(|last| last.has_folder_of(&folder))
     }
 
     async fn compare(
